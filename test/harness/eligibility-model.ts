@@ -44,13 +44,14 @@ export interface ModelAllocation {
 }
 
 interface ModelJob {
+  /** True if the job's meta has ibrl_leave_bad_hosts = "true". */
   hasMeta: boolean;
   hasRoom: boolean;
   /** Only these clients have room. By default, `hasRoom` applies to all. */
   fitsOn?: (clientId: string) => boolean;
   followsRanks?: boolean;
   /** Replacements start on this node. The default is node 1. */
-  replacesOn?: number;
+  replacesOnNode?: number;
   count: number;
   version: number;
   /** The status of the latest deployment. */
@@ -73,8 +74,8 @@ export class EligibilityModel {
   ranks: Rank[] | undefined;
   /** Each node's side: "n", "f" or "-". A capital letter is a side that Nomad shows, but the leader does not confirm. */
   sides = "";
-  /** The nodes with a borrowed rank, which is 5 in `ranks`. */
-  borrowers: number[] = [];
+  /** The numbers of the nodes with a borrowed rank. Their entry in `ranks` must be 5. */
+  borrowerNodes: number[] = [];
   scope: Partial<RankScope> = {};
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
@@ -85,12 +86,13 @@ export class EligibilityModel {
   readonly deadAgents = new Set<string>();
   /** The Consul nodes that have a check with a warning. */
   readonly warningNodes = new Set<string>();
-  /** Each plan for a move to a better rank adds the clients that it asked about. */
+  /** The IDs of the clients that each plan for a move to a better rank has asked about. */
   readonly plannedOn: (readonly string[])[] = [];
   /** The model logs each call that changed something in Nomad here. */
   readonly calls: string[] = [];
   readonly log: string[] = [];
   readonly errors: unknown[] = [];
+  /** Set one of these to false to simulate its outage. */
   readonly answers = { consul: true, view: true, nomad: true };
   /** A request fails with the error code that it has here. The keys are like "read client-3" and "plan shop". */
   readonly failures = new Map<string, NomadError["code"]>();
@@ -104,7 +106,7 @@ export class EligibilityModel {
 
   constructor(size: number) {
     for (let n = 1; n <= size; n++) {
-      this.set(n, "good");
+      this.setNode(n, "good");
       const client = { id: `client-${n}`, consulNode: `node-${n}`, consulDatacenter: "dc1", lastDrain: "", index: 1 };
       const state = { isReady: true, isEligible: true, isDraining: false, changes: [] };
       this.clients.set(client.id, {
@@ -117,7 +119,7 @@ export class EligibilityModel {
     }
   }
 
-  set(n: number, condition: NodeCondition["condition"], clientId = `client-${n}`): void {
+  setNode(n: number, condition: NodeCondition["condition"], clientId = `client-${n}`): void {
     this.hosts.set(`node-${n}`, { condition, clientId, finding: `node-${n} loses packets.` });
   }
 
@@ -125,7 +127,7 @@ export class EligibilityModel {
     return this.clients.get(`client-${n}`) as NomadClient;
   }
 
-  get ineligible(): number[] {
+  get ineligibleNodes(): number[] {
     return [...this.clients.values()].flatMap(({ id, isEligible }) => (isEligible ? [] : Number(id.slice(7))));
   }
 
@@ -142,7 +144,7 @@ export class EligibilityModel {
     return (await this.ledger()).actions.map(({ node, what, isDryRun }) => `${isDryRun ? "dry " : ""}${node} ${what}`);
   }
 
-  pass(seconds: number): Promise<void> {
+  passSeconds(seconds: number): Promise<void> {
     return this.time.pass(seconds * 1_000);
   }
 
@@ -154,14 +156,14 @@ export class EligibilityModel {
   }
 
   /** Drains a client instantly, which leaves it ineligible. */
-  drain(n: number): void {
+  drainNode(n: number): void {
     Object.assign(this.client(n), { isEligible: false, lastDrain: String(this.time.nowMs()), index: ++this.#index });
   }
 
   /** Adds a job with one task group and a healthy allocation on each of the given nodes. */
-  addJob(id: string, on: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
-    const allocations = on.map((n, i) => allocationOn(`${id}-${i}`, n));
-    const job = { hasMeta: true, hasRoom: true, count: on.length, version: 0, allocations, ...options };
+  addJobOnNodes(id: string, onNodes: readonly number[], options: Partial<ModelJob> = {}): ModelJob {
+    const allocations = onNodes.map((n, i) => allocationOn(`${id}-${i}`, n));
+    const job = { hasMeta: true, hasRoom: true, count: onNodes.length, version: 0, allocations, ...options };
     this.jobs.set(id, job);
     return job;
   }
@@ -204,7 +206,7 @@ export class EligibilityModel {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
-        const borrowedPolicies = this.borrowers.includes(i + 1) ? ["near"] : [];
+        const borrowedPolicies = this.borrowerNodes.includes(i + 1) ? ["near"] : [];
         return {
           id,
           node,
@@ -362,12 +364,12 @@ export class EligibilityModel {
         }),
       stopAllocation: (_, id) =>
         change(`stop ${id}`, () => {
-          for (const { allocations, version, replacesOn = 1 } of this.jobs.values()) {
+          for (const { allocations, version, replacesOnNode = 1 } of this.jobs.values()) {
             const stopped = allocations.find((allocation) => allocation.id === id);
             if (stopped === undefined) continue;
             Object.assign(stopped, { isLive: false, isHealthy: false });
             allocations.push({
-              ...allocationOn(`${id}-next`, replacesOn),
+              ...allocationOn(`${id}-next`, replacesOnNode),
               name: stopped.name,
               jobVersion: version,
               isHealthy: false,

@@ -33,3 +33,8 @@ export async function storedLedger(consul: Consul): Promise<Ledger> {
 export function ranksOf(clients: readonly { Meta: Record<string, string> }[], policy: string): string {
   return clients.map(({ Meta }) => Meta[rankKey(policy)] ?? "-").join("");
 }
+
+/** Returns a pattern for the result of ranksOf(). Each argument is one host's rank, or a list of the ranks that it may have. */
+export function ranksByHost(...hosts: readonly (number | readonly number[] | "any")[]): RegExp {
+  return new RegExp(`^${hosts.map((rank) => (rank === "any" ? "." : `[${[rank].flat().join("")}]`)).join("")}$`);
+}

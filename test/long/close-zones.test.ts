@@ -17,7 +17,7 @@ import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.j
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
-import { passingNodes } from "../harness/readers.js";
+import { passingNodes, ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 import { Webhook } from "../harness/webhook.js";
@@ -32,7 +32,7 @@ const BUSY_LOOPS = Number(process.env["HYPERCORE_TEST_BUSY_LOOPS"] ?? 4 * availa
 const WIRE_US = 110;
 const ZONES = ["servers", "a", "a", "b", "b", "a", "b"];
 const DATABASE_HOSTS = { a: 5, b: 6 };
-const BEST_IN = { a: /^511[34]{2}$/, b: /^5[34]{2}11$/ };
+const BEST_IN = { a: ranksByHost(5, 1, 1, [3, 4], [3, 4]), b: ranksByHost(5, [3, 4], [3, 4], 1, 1) };
 const DNSMASQ = "/usr/sbin/dnsmasq";
 const DNS = { server: "10.77.0.1", name: "orders.db.test", a: "10.0.1.9", b: "10.0.2.9" };
 const API = { name: "api", count: 3, provider: "consul", policy: "near-pg" };

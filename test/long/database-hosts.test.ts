@@ -14,6 +14,7 @@ import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.j
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 1_200_000;
@@ -79,7 +80,7 @@ step("the first `policy put` waits for the location, and the primary's zone wins
   const output = await lab.run(`hypercore policy put ${POLICY} --near primary.orders 2>&1`);
   report(`${output}${await lab.ranks(POLICY)} ${JSON.stringify(await list())}`);
   expect(output).toContain("The sidecars are measuring the distance to node-7");
-  await expectRanks(/^5[34]{2}11$/);
+  await expectRanks(ranksByHost(5, [3, 4], [3, 4], 1, 1));
   await eventually(async () => {
     expect((await list()).hosts.map(({ location }) => location)).toMatchObject([
       { near: ["node-2", "node-3"], isClear: true },
@@ -91,7 +92,7 @@ step("the first `policy put` waits for the location, and the primary's zone wins
 
 step("the ranks follow a failover to a replica", async () => {
   await promote(IN_A);
-  await expectRanks(/^511[34]{2}$/);
+  await expectRanks(ranksByHost(5, 1, 1, [3, 4], [3, 4]));
   report("the ranks have changed");
 });
 
@@ -103,9 +104,9 @@ step("a host behind a firewall is not measured, raises no alarm, and needs a lab
   report(stderr);
   expect(code).toBe(1);
   expect(stderr).toMatch(/Cannot locate node-8.*gossip port.*node_meta \{ zone = "ZONE" \}.*Valid zones: a, b\./);
-  expect(await lab.ranks(POLICY)).toMatch(/^511[34]{2}$/);
+  expect(await lab.ranks(POLICY)).toMatch(ranksByHost(5, 1, 1, [3, 4], [3, 4]));
   await register(HIDDEN, "primary", { zone: "b" });
-  await expectRanks(/^5[34]{2}11$/);
+  await expectRanks(ranksByHost(5, [3, 4], [3, 4], 1, 1));
   expect(messagesAbout("node-8")).toEqual([]);
 });
 
@@ -119,7 +120,7 @@ step("loss is an incident that can be silenced, and changes no rank", async () =
   // The silence is sized by the first figure, which the later ones must not outgrow.
   await sleep(60_000);
   expect(await lab.statusLine()).toMatch(/node-7, a host of orders, loses packets \(silenced/);
-  expect(await lab.ranks(POLICY)).toMatch(/^5[34]{2}11$/);
+  expect(await lab.ranks(POLICY)).toMatch(ranksByHost(5, [3, 4], [3, 4], 1, 1));
   await nft(IN_B, "flush chain inet lab faults");
 });
 

@@ -11,7 +11,7 @@ import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
-import { ranksOf } from "../harness/readers.js";
+import { ranksByHost, ranksOf } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
@@ -118,7 +118,7 @@ step("without the ACL rule the command names it, and with it Nomad prefers the p
   );
   await lab.run(withServices);
   expect(await lab.run(...fromPage("put near-pg"))).toContain("Nomad shows the ranks");
-  expect(await shownRanks("near-pg")).toMatch(/^11[2-4]{3}$/);
+  expect(await shownRanks("near-pg")).toMatch(ranksByHost(1, 1, [2, 3, 4], [2, 3, 4], [2, 3, 4]));
 });
 
 step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
@@ -136,8 +136,8 @@ step("three copies start beside the primary and follow a switchover, with two he
 step("a managed database and a Nomad service are added without touching the sidecars", async () => {
   await runJob("cache", `datacenters = ["${ZONES[4]}"]`, 'service {\n name = "cache"\n provider = "nomad"\n }');
   await Promise.all([lab.run(...fromPage("catalog/register")), lab.run(...fromPage("--provider nomad"))]);
-  expect(await shownRanks("near-orders")).toMatch(/^[2-4]{2}11[2-4]$/);
-  expect(await shownRanks("near-cache")).toMatch(/^[2-4]{4}1$/);
+  expect(await shownRanks("near-orders")).toMatch(ranksByHost([2, 3, 4], [2, 3, 4], 1, 1, [2, 3, 4]));
+  expect(await shownRanks("near-cache")).toMatch(ranksByHost([2, 3, 4], [2, 3, 4], [2, 3, 4], [2, 3, 4], 1));
   expect(await sidecarIds()).toEqual(sidecarsBefore);
 });
 

@@ -13,6 +13,7 @@ import { InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type LabAllocation, taskBlock } from "../harness/zoned-lab.js";
 
@@ -112,7 +113,10 @@ step("the recipe marks only the primary, and the policy ranks its node best", as
   }
   await eventually(async () => expect(await roleChecks()).toEqual({ "node-2": "passing", "node-3": "critical" }), WAIT);
   expect(await shown(...printedCommands("run-near-a-database.md", "redis-role"))).toContain("is on node-2");
-  await eventually(async () => expect(await lab.ranks("near-redis")).toMatch(/^[2-4]1[2-4]$/), WAIT);
+  await eventually(
+    async () => expect(await lab.ranks("near-redis")).toMatch(ranksByHost([2, 3, 4], 1, [2, 3, 4])),
+    WAIT,
+  );
 });
 
 step("cluster explain shows which job is in a dry run", async () => {

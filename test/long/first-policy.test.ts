@@ -8,6 +8,7 @@ import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type LabAllocation, taskBlock } from "../harness/zoned-lab.js";
 
@@ -78,7 +79,7 @@ const runFollower = (name: string, affinities: string) =>
   runJob(name, `${affinities}\nmeta { ibrl_follow_ranks = "true" }`, "count = 3");
 const expectBest = (policy: string, ranks: RegExp) =>
   eventually(async () => expect(await lab.ranks(policy)).toMatch(ranks), WAIT);
-const ONLY_FIRST = /^1[2-4]{2}$/;
+const ONLY_FIRST = ranksByHost(1, [2, 3, 4], [2, 3, 4]);
 
 step("a second --near gets a command for each service", async () => {
   const refusal = await hypercore(
@@ -124,7 +125,7 @@ step("a service in Nomad's registry gets the flag to add, and needs no --force",
   const command = "policy put near-redis --near redis";
   expect(await hypercore(`${command} --json`, 1)).toContain("Add --provider nomad.");
   await hypercore(`${command} --provider nomad`);
-  await expectBest("near-redis", /^[2-4]{2}1$/);
+  await expectBest("near-redis", ranksByHost([2, 3, 4], [2, 3, 4], 1));
 });
 
 step("a job with two policies follows once it has only one", async () => {

@@ -15,6 +15,7 @@ import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { runWebJob } from "../harness/service-caller.js";
 import { taskBlock } from "../harness/zoned-lab.js";
@@ -108,7 +109,10 @@ async function deployWithTwoNear(job: typeof SPREAD): Promise<void> {
 step("each group gets the last room on the two near clients, and runs its other four far", async () => {
   await lab.putDatabase("stock", "a");
   await lab.run(`hypercore policy put ${POLICY} --near stock`);
-  await eventually(async () => expect(await lab.ranks(POLICY)).toMatch(/^.11[2-4]{3}$/), MINUTES);
+  await eventually(
+    async () => expect(await lab.ranks(POLICY)).toMatch(ranksByHost("any", 1, 1, [2, 3, 4], [2, 3, 4], [2, 3, 4])),
+    MINUTES,
+  );
   await fillNearZone("filler", 8);
   await fillNearZone("placeholder", 1);
   await deployWithTwoNear(SPREAD);

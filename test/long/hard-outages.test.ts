@@ -18,6 +18,7 @@ import { drop, repair, roundTripLoss } from "../harness/lab-faults.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE, taskBlock } from "../harness/zoned-lab.js";
 
@@ -31,7 +32,7 @@ const ZONE_B = ALL.filter((index) => ZONES[index] === "b");
 const ONE_WAY_DELAY_US = 250;
 const COUNT = 6;
 /** One digit for each of node-1, which has no sidecar, to node-6. */
-const HEALTHY_RANKS = /^511[234]{3}$/;
+const HEALTHY_RANKS = ranksByHost(5, 1, 1, [2, 3, 4], [2, 3, 4], [2, 3, 4]);
 
 class ThreeZones extends OperatedLab {
   protected override async separateZones(): Promise<void> {
@@ -181,7 +182,7 @@ independentCase("the following job leaves a far zone that loses packets, with on
   await makeLossy(ZONE_B);
   note("zone b loses packets");
   try {
-    await expectRanks(/^51166[234]$/);
+    await expectRanks(ranksByHost(5, 1, 1, 6, 6, [2, 3, 4]));
     note(`zone b has rank 6\n${await explain()}`);
     expect(await explain()).toMatch(/connection\s+between[^]*has\s+lost\s+packets/);
     await eventually(async () => expect(await layoutOf("following")).toMatch(/^[ac]{6}$/), {

@@ -15,6 +15,7 @@ import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { beaconIn, instances } from "../harness/observe.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { Webhook } from "../harness/webhook.js";
 
@@ -169,7 +170,7 @@ step("every client is replaced unattended, and the job is beside its database ag
   for (const name of ["node-2", "node-3", "node-4"]) killNode(join(lab.cluster.folder, name), FOLDER_PREFIX);
   await eventually(async () => expect(await nodesOf("sidecar")).toEqual(["node-5", "node-6"]), WAIT);
   await eventually(async () => expect(await nodesOf("controller")).toEqual(["node-5", "node-6"]), WAIT);
-  await eventually(async () => expect(await lab.ranks("near-pg")).toMatch(/^.[234]1$/), WAIT);
+  await eventually(async () => expect(await lab.ranks("near-pg")).toMatch(ranksByHost("any", [2, 3, 4], 1)), WAIT);
   await lab.run("nomad job stop -purge api", "nomad job run -detach api.nomad.hcl");
   await lab.expectRunsOn("api", "node-6");
   await expectPrints(/1 of 1 allocation/, "hypercore cluster explain api");

@@ -9,6 +9,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { FOLLOW_ANYWHERE } from "../harness/zoned-lab.js";
 
@@ -29,7 +30,10 @@ beforeAll(async () => {
   await lab.start();
   for (const name of ["orders", "stock"]) await lab.putDatabase(name, "a");
   await Promise.all(["orders", "stock"].map((name) => lab.run(`hypercore policy put near-${name} --near ${name}`)));
-  await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(/^.1[2-4]{2}$/), MINUTES);
+  await eventually(
+    async () => expect(await lab.ranks("near-orders")).toMatch(ranksByHost("any", 1, [2, 3, 4], [2, 3, 4])),
+    MINUTES,
+  );
   await lab.run("nomad namespace apply prod", PUT_SECRET);
 }, TIMEOUT_MS);
 afterAll(async () => {

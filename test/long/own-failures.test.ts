@@ -8,6 +8,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 1_500_000;
@@ -110,7 +111,7 @@ for (const { title, cause, repair, kind, words } of FAILURES)
 
 step("a pause holds a job through a failover and a change of leader, while the ranks follow", async () => {
   await lab.putDatabase("orders", "a");
-  await expectRanks(/^.1[2-4]{2}$/);
+  await expectRanks(ranksByHost("any", 1, [2, 3, 4], [2, 3, 4]));
   const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
   const blocks = await lab.run("hypercore policy render near-orders");
   await lab.run(
@@ -131,7 +132,7 @@ step("a pause holds a job through a failover and a change of leader, while the r
   await lab.putDatabase("orders", "b");
   expect(await lab.run(`${asOperator} cluster pause --for 1h`)).toContain("Moves are paused until");
   await lab.expectStatus(/Moves are paused until/);
-  await expectRanks(/^.[34][12]{2}$/);
+  await expectRanks(ranksByHost("any", [3, 4], [1, 2], [1, 2]));
   await sleep(100_000);
   expect(await allocations()).toEqual(before);
   expect(await lab.run("hypercore cluster explain api 2>&1")).toContain("Moves are paused until");

@@ -10,6 +10,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { runWebJob } from "../harness/service-caller.js";
 
@@ -17,7 +18,10 @@ const TIMEOUT_MS = 1_800_000;
 /** Beside a lone best client, a group of three could stay with one allocation on each client. */
 const ZONES = ["a", "a", "b", "b", "a"];
 const NODES_OF_ZONE = { a: /^node-[25]$/, b: /^node-[34]$/ };
-const RANKS_FOR_ZONE = { a: /^.1[2-4]{2}1$/, b: /^.[2-4]11[2-4]$/ };
+const RANKS_FOR_ZONE = {
+  a: ranksByHost("any", 1, [2, 3, 4], [2, 3, 4], 1),
+  b: ranksByHost("any", [2, 3, 4], 1, 1, [2, 3, 4]),
+};
 const KEY_FILE = "$HOME/.config/hypercore-ibrl/operator.pem";
 const PUT_POLICY = "hypercore policy put near-orders --near orders";
 

@@ -11,7 +11,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
-import { passingNodes } from "../harness/readers.js";
+import { passingNodes, ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -32,7 +32,10 @@ beforeAll(async () => {
   await lab.start();
   await lab.putDatabase("stock", "a");
   await lab.run(`hypercore policy put ${POLICY} --near stock`);
-  await eventually(async () => expect(await lab.ranks(POLICY)).toMatch(/^.11[34]{2}$/), MINUTES);
+  await eventually(
+    async () => expect(await lab.ranks(POLICY)).toMatch(ranksByHost("any", 1, 1, [3, 4], [3, 4])),
+    MINUTES,
+  );
   await runWebJob(lab, POLICY, JOB);
   await eventually(() => expectJobOn(2, 3), MINUTES);
   caller = await startCaller(lab, [JOB], 2);
@@ -83,7 +86,7 @@ step("new clients of the far zone borrow its frozen rank", async () => {
 step("the job does not gather on the last old client, and a message asks for another install", async () => {
   for (const untilMs = Date.now() + LAST_CLIENT_STAYS_MS; Date.now() < untilMs; await sleep(10_000)) {
     await expectJobOn(2, 6);
-    expect(await lab.ranks(POLICY)).toMatch(/^.1[34]{2}1[34]$/);
+    expect(await lab.ranks(POLICY)).toMatch(ranksByHost("any", 1, [3, 4], [3, 4], 1, [3, 4]));
   }
   lab.note(lab.messages().join("\n"));
   expect(lab.messages()).toContainEqual(expect.stringMatching(/^firing clients-waiting: .*hypercore install/));
@@ -101,7 +104,10 @@ step("no request fails, even when that client is powered off", async () => {
 step("the next install ends only when all ranks are measured", async () => {
   lab.note(await lab.install(""));
   for (const number of [2, 4, 6, 7]) expect(await rankOf(number)).toMatch(/^\d$/);
-  await eventually(async () => expect(await lab.ranks(POLICY)).toMatch(/^.1[34]1[34]$/), MINUTES);
+  await eventually(
+    async () => expect(await lab.ranks(POLICY)).toMatch(ranksByHost("any", 1, [3, 4], 1, [3, 4])),
+    MINUTES,
+  );
   await expectJobOn(2, 6);
 });
 

@@ -16,7 +16,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES } from "../harness/operated-lab.js";
-import { passingNodes } from "../harness/readers.js";
+import { passingNodes, ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -53,7 +53,10 @@ beforeAll(async () => {
   await lab.start();
   await lab.putDatabase("stock", "a");
   await lab.run(`hypercore policy put ${POLICY} --near stock`);
-  await eventually(async () => expect(await lab.ranks(POLICY)).toMatch(/^.11[34]{2}$/), MINUTES);
+  await eventually(
+    async () => expect(await lab.ranks(POLICY)).toMatch(ranksByHost("any", 1, 1, [3, 4], [3, 4])),
+    MINUTES,
+  );
   await runWebJob(lab, POLICY, JOB);
   await expectJobOn(2, 3);
   caller = await startCaller(lab, [JOB], 2);

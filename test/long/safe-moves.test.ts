@@ -11,7 +11,7 @@ import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
-import { storedLedger } from "../harness/readers.js";
+import { ranksByHost, storedLedger } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -41,7 +41,7 @@ beforeAll(async () => {
   failureDiagnostics.add(async () => JSON.stringify([await lab.ranks(POLICY), await ledger()]));
   await failOverTo("a");
   await lab.run(`hypercore policy put ${POLICY} --near orders`);
-  await expectRanks(/^511[34]{2}$/);
+  await expectRanks(ranksByHost(5, 1, 1, [3, 4], [3, 4]));
   for (const job of JOBS) await runWebJob(lab, POLICY, job);
   await expectAllIn("a");
   caller = await startCaller(lab, JOBS);
@@ -137,7 +137,7 @@ step("lowers the rank of a node where nothing starts, and pauses its moves", () 
         expect(text).toContain("Moves for a better rank are paused");
         report(text);
       }, WAIT);
-      await expectRanks(/^51522$/);
+      await expectRanks(ranksByHost(5, 1, 5, 2, 2));
       const { actions } = await ledger();
       expect(actions.filter(({ atMs }) => atMs > failure.atMs && atMs < failure.atMs + 300_000)).toEqual([]);
       for (const { name, count } of JOBS)

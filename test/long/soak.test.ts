@@ -15,6 +15,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { instances } from "../harness/observe.js";
+import { ranksByHost } from "../harness/readers.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 import { SoakCluster } from "../harness/soak/cluster.js";
@@ -213,7 +214,9 @@ async function startCluster(): Promise<void> {
   note(`Until the end, the logs are in ${lab.cluster.folder}`);
   await lab.installRelease(released);
   await within(3, async () => expect(await nodesTagged("network-good")).toEqual(namesOf(lab.members)));
-  await within(5, async () => expect(await lab.ranks(POLICY)).toMatch(/^[2-4]{2}11[2-4]$/));
+  await within(5, async () =>
+    expect(await lab.ranks(POLICY)).toMatch(ranksByHost([2, 3, 4], [2, 3, 4], 1, 1, [2, 3, 4])),
+  );
   for (const job of FOLLOWERS) await runWebJob(lab, POLICY, job);
   await waitForFollower(() => true);
   // The first workload's policy enforces a limit on reputation, which the update must not violate.

@@ -14,6 +14,7 @@ import { printedCommands } from "../harness/how-to-pages.js";
 import { JobLab, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
+import { ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { environmentWithRules } from "../harness/secured.js";
 
@@ -140,12 +141,16 @@ async function registerDatabase(Zone: string, own: string, ofNode: string): Prom
 
 step("without any price, the only sidecar gets a real rank", async () => {
   await startSidecar(0);
-  await waitForRanks("cost-optimized", /^15555$/, NEW_CLIENT_WAIT);
+  await waitForRanks("cost-optimized", ranksByHost(1, 5, 5, 5, 5), NEW_CLIENT_WAIT);
 });
 
 step("sidecars that start together get real ranks", async () => {
   await Promise.all([1, 2, 3, 4].map(startSidecar));
-  await waitForRanks("cost-optimized", /^[1-4]{5}$/, NEW_CLIENT_WAIT);
+  await waitForRanks(
+    "cost-optimized",
+    ranksByHost([1, 2, 3, 4], [1, 2, 3, 4], [1, 2, 3, 4], [1, 2, 3, 4], [1, 2, 3, 4]),
+    NEW_CLIENT_WAIT,
+  );
 });
 
 step("a token without the rule is told which role it needs", async () => {
@@ -159,7 +164,7 @@ step("the database is the instance that passes its own check, and a scope of Pat
   expect(await outputOf(1, "hypercore policy put near-pg --near orders_db")).toContain("mean --near orders-db?");
   expect(await outputOf(0, "hypercore policy list")).toContain("No policies are stored");
   expect(await outputOf(0, "hypercore policy put near-pg --near orders-db")).toContain("Nomad shows the ranks");
-  expect(await shownRanks("near-pg")).toMatch(/^[2-4]11[2-4]{2}$/);
+  expect(await shownRanks("near-pg")).toMatch(ranksByHost([2, 3, 4], 1, 1, [2, 3, 4], [2, 3, 4]));
   expect(await outputOf(0, "hypercore policy list")).toMatch(/near-pg .* a command/);
   expect(await outputOf(0, "hypercore policy get near-pg")).toContain('"service": "orders-db"');
   expect(await outputOf(0, "hypercore policy rank near-pg")).toContain("node-3");
@@ -185,7 +190,7 @@ step("a job with a class goes to the cheapest node of that class", async () => {
 });
 
 step("only a job in the pool `all` follows the ranks into another pool", async () => {
-  await waitForRanks("cheap-anywhere", /^[34]{2}12[34]$/);
+  await waitForRanks("cheap-anywhere", ranksByHost([3, 4], [3, 4], 1, 2, [3, 4]));
   const others = (await listedClients()).filter(({ Name }) => Name !== "node-2");
   const setEligibility = (flag: string) => lab.run(...others.map(({ ID }) => `nomad node eligibility ${flag} ${ID}`));
   const follows = 'meta {\n ibrl_follow_ranks = "true"\n ibrl_cross_datacenters = "true"\n }';
@@ -200,7 +205,7 @@ step("only a job in the pool `all` follows the ranks into another pool", async (
 });
 
 step("a policy is removed only if no job can be using it, also on a client whose sidecar may not", async () => {
-  await waitForRanks("near-pg", /^[2-4]1[2-4]11$/);
+  await waitForRanks("near-pg", ranksByHost([2, 3, 4], 1, [2, 3, 4], 1, 1));
   await lab.run("nomad job scale -detach batch 0");
   await eventually(async () => expect(await nodesOf("batch")).toBe(""), WAIT);
   expect(await outputOf(1, "hypercore policy remove cheap-compute")).toContain("used by batch");

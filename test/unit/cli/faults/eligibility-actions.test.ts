@@ -16,13 +16,13 @@ describe("EligibilityActions", () => {
     };
     await model.kv.kvPut("ibrl/v1/placement/dc1/jobs/eligibility", "another key");
     expect(await listed(0)).toEqual([]);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader();
-    await model.pass(200);
+    await model.passSeconds(200);
     const sinceMs = model.time.nowMs();
     expect(await listed(sinceMs)).toEqual(["ineligible"]);
-    model.set(3, "good");
-    await model.pass(310);
+    model.setNode(3, "good");
+    await model.passSeconds(310);
     expect([await listed(sinceMs), await listed(0)]).toEqual([["eligible"], ["eligible", "ineligible"]]);
   });
 
@@ -44,12 +44,12 @@ describe("EligibilityActions", () => {
       );
       return list.lines(model.time.nowMs());
     };
-    const job = model.addJob("shop", [1, 3, 3]);
+    const job = model.addJobOnNodes("shop", [1, 3, 3]);
     model.startLeader();
-    model.set(3, "bad");
-    await model.pass(30);
-    model.set(4, "bad");
-    await model.pass(200);
+    model.setNode(3, "bad");
+    await model.passSeconds(30);
+    model.setNode(4, "bad");
+    await model.passSeconds(200);
     const held = expect.stringMatching(/^node-3 is held ineligible since 20:02:0\d UTC: node-3 loses packets\.$/);
     const leads = "Nomad: node-1 is the placement leader, with --nomad-eligibility on.";
     expect(await lines("held")).toEqual([
@@ -64,12 +64,12 @@ describe("EligibilityActions", () => {
 
     const index = async () => (await model.kv.kvGet(ledgerKey("dc1"))).value?.modifyIndex;
     const before = await index();
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(await index()).toBe(before);
 
-    model.set(4, "good");
+    model.setNode(4, "good");
     job.hasMeta = false;
-    await model.pass(20);
+    await model.passSeconds(20);
     expect(await lines("held")).toEqual([leads, held]);
     expect([list.since(Infinity)?.length, list.since(0)?.length]).toEqual([1, 4]);
   });

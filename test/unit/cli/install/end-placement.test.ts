@@ -15,17 +15,17 @@ function uninstall(model: EligibilityModel, endsRanks = true) {
 /** Nodes 3 and 7 are bad. An operator has made node 12 ineligible and drained node 13, so two more can be taken out. */
 function cluster(): EligibilityModel {
   const model = new EligibilityModel(24);
-  for (const n of [3, 7]) model.set(n, "bad");
+  for (const n of [3, 7]) model.setNode(n, "bad");
   model.setEligible(model.client(12), false);
-  model.drain(13);
+  model.drainNode(13);
   return model;
 }
 
 async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"): Promise<void> {
   model.startLeader(mode);
-  await model.pass(UNTIL_INELIGIBLE_S);
+  await model.passSeconds(UNTIL_INELIGIBLE_S);
   model.killLeader();
-  await model.pass(600);
+  await model.passSeconds(600);
 }
 
 const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
@@ -59,7 +59,7 @@ describe("endPlacement", () => {
 
   test.each<{ title: string; operate: (model: EligibilityModel) => void; left: number[] }>([
     { title: "has done nothing", operate: () => {}, left: [12, 13] },
-    { title: "has drained one of them", operate: (model) => model.drain(7), left: [7, 12, 13] },
+    { title: "has drained one of them", operate: (model) => model.drainNode(7), left: [7, 12, 13] },
     { title: "is draining one of them", operate: (model) => (model.client(7).isDraining = true), left: [7, 12, 13] },
     {
       title: "has made one of them eligible and ineligible again",
@@ -74,10 +74,10 @@ describe("endPlacement", () => {
   ])("makes the leader's clients eligible, and no others, if the operator $title", async ({ operate, left }) => {
     const model = cluster();
     await leadAndDie(model);
-    expect(model.ineligible).toEqual([3, 7, 12, 13]);
+    expect(model.ineligibleNodes).toEqual([3, 7, 12, 13]);
     operate(model);
     await uninstall(model);
-    expect([model.ineligible, await phases(model)]).toEqual([left, []]);
+    expect([model.ineligibleNodes, await phases(model)]).toEqual([left, []]);
   });
 
   test("leaves a bad client that an operator took out first", async () => {
@@ -86,7 +86,7 @@ describe("endPlacement", () => {
     await leadAndDie(model);
     expect(await phases(model)).toEqual(["ineligible", "operator"]);
     await uninstall(model);
-    expect(model.ineligible).toEqual([7, 12, 13]);
+    expect(model.ineligibleNodes).toEqual([7, 12, 13]);
   });
 
   test("leaves a client that an operator took out during a dry run", async () => {
@@ -94,7 +94,7 @@ describe("endPlacement", () => {
     await leadAndDie(model, "dry-run");
     model.setEligible(model.client(7), false);
     await uninstall(model);
-    expect([model.ineligible, model.calls]).toEqual([[7, 12, 13], []]);
+    expect([model.ineligibleNodes, model.calls]).toEqual([[7, 12, 13], []]);
   });
 
   test("tells a call that the leader never confirmed from an operator's later one", async () => {
@@ -102,13 +102,13 @@ describe("endPlacement", () => {
     model.failures.set("client-7 ineligible", "unreachable");
     model.afterCall = () => model.killLeader();
     await leadAndDie(model);
-    expect([model.ineligible, await phases(model)]).toEqual([
+    expect([model.ineligibleNodes, await phases(model)]).toEqual([
       [3, 12, 13],
       ["disabling", "disabling"],
     ]);
     model.setEligible(model.client(7), false);
     await uninstall(model);
-    expect(model.ineligible).toEqual([7, 12, 13]);
+    expect(model.ineligibleNodes).toEqual([7, 12, 13]);
   });
 
   test("forgets the written policies before the slow removal of the ranks", async () => {
@@ -132,7 +132,7 @@ describe("endPlacement", () => {
     const model = cluster();
     await leadAndDie(model);
     await uninstall(model, false);
-    expect([model.ineligible, await phases(model)]).toEqual([
+    expect([model.ineligibleNodes, await phases(model)]).toEqual([
       [3, 7, 12, 13],
       ["ineligible", "ineligible"],
     ]);

@@ -17,7 +17,7 @@ interface Setting extends Partial<ExplanationInputs> {
 
 /** Node 2 is in the datacenter "edge", node 3 in another pool, node 4 loses packets, and node 5 has no sidecar. */
 async function explained(
-  on: number[],
+  onNodes: number[],
   group: object = {},
   followsRanks = true,
   { ranks = [1, 1, 1, 6, 5], fields = {}, last, color = false, ...inputs }: Setting = {},
@@ -26,7 +26,7 @@ async function explained(
   model.ranks = ranks;
   model.client(2).datacenter = "edge";
   model.client(3).pool = "gpu";
-  const job = model.addJob("api", on, {
+  const job = model.addJobOnNodes("api", onNodes, {
     followsRanks,
     fields,
     group: { Affinities: rankAffinities("near"), Spreads: [guardSpread("near")], ...group },
@@ -201,39 +201,44 @@ describe("jobExplanationText", () => {
     expect(await explained([1, 1, 1], {}, true, { ranks, decisions })).not.toMatch(/worse than|ibrl[_:]/);
   });
 
-  test.each<{ reason: string; on: number[]; group: object; followsRanks: boolean }>([
+  test.each<{ reason: string; onNodes: number[]; group: object; followsRanks: boolean }>([
     {
       reason: 'A move would leave only one healthy allocation. To accept that, add ibrl_min_healthy = "1"',
-      on: [1, 4],
+      onNodes: [1, 4],
       group: {},
       followsRanks: true,
     },
     {
       reason: 'A single allocation is down during a move. To accept that, add ibrl_min_healthy = "0"',
-      on: [4],
+      onNodes: [4],
       group: {},
       followsRanks: true,
     },
     {
       reason: "The group's count of 2 must exceed its ibrl_min_healthy of 2",
-      on: [1, 4],
+      onNodes: [1, 4],
       group: { Meta: { ibrl_min_healthy: "2" } },
       followsRanks: true,
     },
     {
       reason: "The group's ibrl_min_healthy must be a whole number",
-      on: [1, 4],
+      onNodes: [1, 4],
       group: { Meta: { ibrl_min_healthy: "one" } },
       followsRanks: true,
     },
     {
       reason: 'The data of the host volume "data" would stay behind',
-      on: [1, 2, 4],
+      onNodes: [1, 2, 4],
       group: { Volumes: { data: { Type: "host" } } },
       followsRanks: true,
     },
-    { reason: `The job's meta does not set ibrl_follow_ranks = "true"`, on: [1, 2, 4], group: {}, followsRanks: false },
-  ])("says of a group that does not follow: $reason", async ({ reason, on, group, followsRanks }) => {
-    expect(await explained(on, group, followsRanks)).toContain(`Running allocations are not moved. ${reason}`);
+    {
+      reason: `The job's meta does not set ibrl_follow_ranks = "true"`,
+      onNodes: [1, 2, 4],
+      group: {},
+      followsRanks: false,
+    },
+  ])("says of a group that does not follow: $reason", async ({ reason, onNodes, group, followsRanks }) => {
+    expect(await explained(onNodes, group, followsRanks)).toContain(`Running allocations are not moved. ${reason}`);
   });
 });

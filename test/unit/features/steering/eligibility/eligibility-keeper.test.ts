@@ -14,9 +14,9 @@ async function withIneligibleNode(size = 4, prepare: (model: EligibilityModel) =
   const model = new EligibilityModel(size);
   prepare(model);
   const stop = model.startLeader();
-  model.set(3, "bad");
-  await model.pass(130);
-  expect(model.ineligible).toEqual([3]);
+  model.setNode(3, "bad");
+  await model.passSeconds(130);
+  expect(model.ineligibleNodes).toEqual([3]);
   return Object.assign(model, { stop });
 }
 
@@ -32,17 +32,17 @@ function crashAt(model: EligibilityModel, when: "beforeCall" | "afterCall"): voi
 describe("EligibilityKeeper: timing", () => {
   test("makes a node ineligible after two bad minutes, and eligible after five good minutes", async () => {
     const model = new EligibilityModel(3);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader();
-    await model.pass(119);
-    expect(model.ineligible).toEqual([]);
+    await model.passSeconds(119);
+    expect(model.ineligibleNodes).toEqual([]);
     expect(model.kv.writes).toEqual([]);
-    await model.pass(3);
-    expect(model.ineligible).toEqual([3]);
-    model.set(3, "good");
-    await model.pass(299);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(10);
+    await model.passSeconds(3);
+    expect(model.ineligibleNodes).toEqual([3]);
+    model.setNode(3, "good");
+    await model.passSeconds(299);
+    expect(model.ineligibleNodes).toEqual([3]);
+    await model.passSeconds(10);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
     expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 eligible"]);
     expect((await model.ledger()).notes).toEqual([]);
@@ -56,8 +56,8 @@ describe("EligibilityKeeper: timing", () => {
     const model = new EligibilityModel(3);
     model.startLeader();
     for (const condition of ["bad", "good", "bad", "good"] as const) {
-      model.set(3, condition);
-      await model.pass(100);
+      model.setNode(3, condition);
+      await model.passSeconds(100);
     }
     expect(model.calls).toEqual([]);
   });
@@ -69,10 +69,10 @@ describe("EligibilityKeeper: timing", () => {
       [now, 10],
       ["good", 280],
     ] as const) {
-      model.set(3, condition);
-      await model.pass(seconds);
+      model.setNode(3, condition);
+      await model.passSeconds(seconds);
     }
-    expect(model.ineligible).toEqual([3]);
+    expect(model.ineligibleNodes).toEqual([3]);
   });
 
   test.each([
@@ -89,32 +89,32 @@ describe("EligibilityKeeper: timing", () => {
       const startMs = model.time.nowMs();
       model.startLeader();
       for (let turn = 0; turn < 10; turn++) {
-        model.set(3, "bad");
-        await model.pass(badS);
-        model.set(3, other);
-        await model.pass(otherS);
+        model.setNode(3, "bad");
+        await model.passSeconds(badS);
+        model.setNode(3, other);
+        await model.passSeconds(otherS);
       }
       expect(Math.abs(((firstCallAtMs ?? 0) - startMs) / 1_000 - atS)).toBeLessThanOrEqual(10);
       expect(model.calls[0]).toBe("client-3 ineligible");
       if (otherS <= 30) expect(model.calls).toHaveLength(1);
-      model.set(3, "unresponsive");
-      await model.pass(40);
-      expect(model.ineligible).toEqual([]);
+      model.setNode(3, "unresponsive");
+      await model.passSeconds(40);
+      expect(model.ineligibleNodes).toEqual([]);
     },
   );
 
   test("forgets the bad time of a node that was down for five minutes", async () => {
     const model = await withIneligibleNode();
-    model.set(3, "unresponsive");
-    await model.pass(310);
-    model.set(3, "bad");
-    await model.pass(110);
-    expect(model.ineligible).toEqual([]);
+    model.setNode(3, "unresponsive");
+    await model.passSeconds(310);
+    model.setNode(3, "bad");
+    await model.passSeconds(110);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 
   test("writes nothing more while a fault lasts", async () => {
     const model = await withIneligibleNode();
-    await model.pass(3_600);
+    await model.passSeconds(3_600);
     expect(model.kv.writes.length).toEqual(2);
     expect(model.calls.length).toEqual(1);
   });
@@ -132,50 +132,50 @@ describe("EligibilityKeeper: limit on ineligible nodes", () => {
     { size: 35, limit: 3 },
   ])("with $size bad nodes, makes $limit ineligible", async ({ size, limit }) => {
     const model = new EligibilityModel(size);
-    for (let n = 1; n <= size; n++) model.set(n, "bad");
+    for (let n = 1; n <= size; n++) model.setNode(n, "bad");
     model.startLeader();
-    await model.pass(900);
-    expect(model.ineligible).toHaveLength(limit);
+    await model.passSeconds(900);
+    expect(model.ineligibleNodes).toHaveLength(limit);
     expect(model.log.filter((line) => line.startsWith("a bad host stays eligible"))).toHaveLength(size - limit);
   });
 
   test("makes a second bad node ineligible only after the first is eligible again", async () => {
     const model = await withIneligibleNode();
-    model.set(2, "bad");
-    model.set(3, "good");
-    await model.pass(320);
+    model.setNode(2, "bad");
+    model.setNode(3, "good");
+    await model.passSeconds(320);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-2 ineligible"]);
   });
 
   test("does not count nodes that an operator has drained toward the cluster's size", async () => {
     const model = new EligibilityModel(3);
-    model.drain(1);
-    model.set(3, "bad");
+    model.drainNode(1);
+    model.setNode(3, "bad");
     model.startLeader();
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.calls).toEqual([]);
   });
 
   test("makes the node eligible if the cluster shrinks to two nodes, but not while a sidecar restarts", async () => {
     const model = await withIneligibleNode(3);
-    model.set(1, "unresponsive");
-    await model.pass(25);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(15);
+    model.setNode(1, "unresponsive");
+    await model.passSeconds(25);
+    expect(model.ineligibleNodes).toEqual([3]);
+    await model.passSeconds(15);
     expect((await model.ledger()).actions.at(-1)?.reason).toBe("Too few other nodes can accept work.");
-    expect(model.ineligible).toEqual([]);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 });
 
 describe("EligibilityKeeper: a bad node needs the place of another", () => {
   test.each(["unclear", "good"] as const)("releases a node that has been %s for two minutes", async (condition) => {
     const model = await withIneligibleNode(8);
-    model.set(5, "bad");
-    await model.pass(300);
-    model.set(3, condition);
-    await model.pass(115);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(15);
+    model.setNode(5, "bad");
+    await model.passSeconds(300);
+    model.setNode(3, condition);
+    await model.passSeconds(115);
+    expect(model.ineligibleNodes).toEqual([3]);
+    await model.passSeconds(15);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible", "client-5 ineligible"]);
     expect((await model.ledger()).actions[1]?.reason).toBe(
       "It is no longer bad, and the limit on ineligible nodes would otherwise keep node-5 eligible.",
@@ -185,14 +185,14 @@ describe("EligibilityKeeper: a bad node needs the place of another", () => {
   test("releases only as many degraded nodes as bad ones need", async () => {
     const model = new EligibilityModel(30);
     model.startLeader();
-    for (const n of [1, 2, 3]) model.set(n, "bad");
-    await model.pass(130);
-    for (const n of [1, 2, 3]) model.set(n, "unclear");
-    await model.pass(3_600);
-    expect(model.ineligible).toEqual([1, 2, 3]);
-    for (const n of [8, 9]) model.set(n, "bad");
-    await model.pass(600);
-    expect(model.ineligible).toEqual([3, 8, 9]);
+    for (const n of [1, 2, 3]) model.setNode(n, "bad");
+    await model.passSeconds(130);
+    for (const n of [1, 2, 3]) model.setNode(n, "unclear");
+    await model.passSeconds(3_600);
+    expect(model.ineligibleNodes).toEqual([1, 2, 3]);
+    for (const n of [8, 9]) model.setNode(n, "bad");
+    await model.passSeconds(600);
+    expect(model.ineligibleNodes).toEqual([3, 8, 9]);
     expect(model.calls.length).toEqual(7);
   });
 
@@ -204,21 +204,21 @@ describe("EligibilityKeeper: a bad node needs the place of another", () => {
     { title: "the bad node is the last of its pool", arrange: (m) => (m.client(5).pool = "gpu") },
   ])("releases nothing if $title", async ({ arrange }) => {
     const model = await withIneligibleNode(8);
-    model.set(3, "unclear");
-    model.set(5, "bad");
+    model.setNode(3, "unclear");
+    model.setNode(5, "bad");
     arrange(model);
-    await model.pass(900);
+    await model.passSeconds(900);
     expect(model.calls).toEqual(["client-3 ineligible"]);
   });
 
   test("reports the exchange in a dry run", async () => {
     const model = new EligibilityModel(8);
     model.startLeader("dry-run");
-    model.set(3, "bad");
-    await model.pass(130);
-    model.set(3, "unclear");
-    model.set(5, "bad");
-    await model.pass(600);
+    model.setNode(3, "bad");
+    await model.passSeconds(130);
+    model.setNode(3, "unclear");
+    model.setNode(5, "bad");
+    await model.passSeconds(600);
     expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 eligible", "dry node-5 ineligible"]);
   });
 });
@@ -228,14 +228,14 @@ describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the
   function clusterWith(members: number[], bad: number[], mode: "on" | "dry-run" = "on") {
     const model = new EligibilityModel(40);
     for (const n of members) Object.assign(model.client(n), place);
-    for (const n of bad) model.set(n, "bad");
+    for (const n of bad) model.setNode(n, "bad");
     model.startLeader(mode);
     return model;
   }
 
   test.each(["on", "dry-run"] as const)("stays eligible if all are bad, in mode %s", async (mode) => {
     const model = clusterWith([1, 2], [1, 2, 9], mode);
-    await model.pass(900);
+    await model.passSeconds(900);
     expect((await model.ledger()).notes.map(({ node }) => node)).toEqual(["node-1", "node-9"]);
     expect(await model.actions()).toHaveLength(2);
     expect(model.log).toContainEqual(expect.stringMatching(/stays eligible.*node-2.*No other node of .*(gpu|edge)/));
@@ -243,42 +243,42 @@ describe.each([{ pool: "gpu" }, { datacenter: "edge" }])("EligibilityKeeper: the
 
   test.each<{ title: string; lose: (model: EligibilityModel) => unknown }>([
     { title: "dies", lose: (m) => (m.client(3).isReady = false) },
-    { title: "is drained", lose: (m) => m.drain(3) },
+    { title: "is drained", lose: (m) => m.drainNode(3) },
     { title: "is purged", lose: (m) => m.clients.delete("client-3") },
   ])("is released if the last eligible one $title", async ({ lose }) => {
     const model = clusterWith([1, 2, 3], [1, 2, 9]);
-    const held = () => model.ineligible.filter((n) => n !== 3);
-    await model.pass(130);
+    const held = () => model.ineligibleNodes.filter((n) => n !== 3);
+    await model.passSeconds(130);
     expect(held()).toEqual([1, 2, 9]);
     lose(model);
-    await model.pass(20);
+    await model.passSeconds(20);
     const callCount = model.calls.length;
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(held()).toEqual([1, 9]);
     expect(model.calls.length).toEqual(callCount);
   });
 
   test("becomes ineligible once another node joins it", async () => {
     const model = clusterWith([1], [1]);
-    await model.pass(300);
+    await model.passSeconds(300);
     expect(model.calls).toEqual([]);
     Object.assign(model.client(2), place);
-    await model.pass(10);
-    expect(model.ineligible).toEqual([1]);
+    await model.passSeconds(10);
+    expect(model.ineligibleNodes).toEqual([1]);
   });
 
   test("stays eligible if the others are in another pool or another datacenter", async () => {
     const model = clusterWith([1, 2], [1]);
     Object.assign(model.client(1), { pool: "gpu", datacenter: "edge" });
-    await model.pass(300);
+    await model.passSeconds(300);
     expect(model.calls).toEqual([]);
   });
 
   test("changes places with an ineligible one that is only degraded", async () => {
     const model = clusterWith([1, 2], [1, 2]);
-    await model.pass(130);
-    model.set(1, "unclear");
-    await model.pass(600);
+    await model.passSeconds(130);
+    model.setNode(1, "unclear");
+    await model.passSeconds(600);
     expect(model.calls).toEqual(["client-1 ineligible", "client-1 eligible", "client-2 ineligible"]);
   });
 });
@@ -287,10 +287,10 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
   async function withTwoBadNodes(failing?: string) {
     const model = new EligibilityModel(20);
     if (failing !== undefined) model.failures.set(failing, "server");
-    for (const n of [3, 4]) model.set(n, "bad");
-    model.addJob("a", [1, 2, 4]);
+    for (const n of [3, 4]) model.setNode(n, "bad");
+    model.addJobOnNodes("a", [1, 2, 4]);
     const stop = model.startLeader();
-    await model.pass(150);
+    await model.passSeconds(150);
     return Object.assign(model, { stop });
   }
 
@@ -301,8 +301,8 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
       expect(model.calls).toEqual(["client-4 ineligible", "stop a-2"]);
       expect(model.errors.at(-1)).toMatchObject({ operation: call });
       model.failures.clear();
-      await model.pass(10);
-      expect(model.ineligible).toEqual([3, 4]);
+      await model.passSeconds(10);
+      expect(model.ineligibleNodes).toEqual([3, 4]);
     },
   );
 
@@ -310,12 +310,12 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
     const model = await withTwoBadNodes();
     model.failures.set(call, "server");
     await model.stop();
-    expect(model.ineligible).toEqual([3]);
+    expect(model.ineligibleNodes).toEqual([3]);
     expect(model.log.at(-1)).toEqual(expect.stringContaining("may stay ineligible"));
     model.failures.clear();
     model.startLeader("off");
-    await model.pass(10);
-    expect(model.ineligible).toEqual([]);
+    await model.passSeconds(10);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 
   test.each([
@@ -325,48 +325,54 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
     { request: "stop JOB-2", code: "permission" },
   ] as const)("moves the last job if '$request' fails with $code for eight others", async ({ request, code }) => {
     const model = await withIneligibleNode(4, (m) => {
-      for (const id of "abcdefghz") m.addJob(id, [1, 2, 3]);
+      for (const id of "abcdefghz") m.addJobOnNodes(id, [1, 2, 3]);
       for (const id of "abcdefgh") m.failures.set(request.replace("JOB", id), code);
     });
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.calls).toEqual(["client-3 ineligible", "stop z-2"]);
   });
 
   test.each(["plan a", "stop a-2"])("records why an allocation stays if '%s' is refused", async (request) => {
-    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.failures.set(request, "permission")]);
-    await model.pass(90);
+    const model = await withIneligibleNode(4, (m) => [
+      m.addJobOnNodes("a", [1, 2, 3]),
+      m.failures.set(request, "permission"),
+    ]);
+    await model.passSeconds(90);
     expect(await model.registry.metrics()).toContain('allocations_staying{reason="call-failed"} 1');
   });
 
   test("moves the next job after ten minutes if a job becomes unreadable during its move", async () => {
-    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3]), m.addJob("b", [1, 2, 3])]);
+    const model = await withIneligibleNode(4, (m) => [
+      m.addJobOnNodes("a", [1, 2, 3]),
+      m.addJobOnNodes("b", [1, 2, 3]),
+    ]);
     model.failures.set("read a", "permission");
-    await model.pass(580);
+    await model.passSeconds(580);
     expect(model.calls.at(-1)).toBe("stop a-2");
-    await model.pass(30);
+    await model.passSeconds(30);
     expect(model.calls.at(-1)).toBe("stop b-2");
   });
 });
 
 describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
   test.each([
-    { title: "stops publishing", end: (model: EligibilityModel) => model.set(3, "unresponsive") },
+    { title: "stops publishing", end: (model: EligibilityModel) => model.setNode(3, "unresponsive") },
     { title: "leaves the cluster", end: (model: EligibilityModel) => model.hosts.delete("node-3") },
   ])("makes a node eligible 30 s after its sidecar $title", async ({ end }) => {
     const model = await withIneligibleNode();
     end(model);
-    await model.pass(25);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(15);
-    expect(model.ineligible).toEqual([]);
+    await model.passSeconds(25);
+    expect(model.ineligibleNodes).toEqual([3]);
+    await model.passSeconds(15);
+    expect(model.ineligibleNodes).toEqual([]);
     expect((await model.ledger()).notes).toEqual([]);
   });
 
   test.each([
-    { title: "signs another node's client", arrange: (model: EligibilityModel) => model.set(3, "bad", "client-1") },
+    { title: "signs another node's client", arrange: (model: EligibilityModel) => model.setNode(3, "bad", "client-1") },
     {
       title: "signs a client that does not exist",
-      arrange: (model: EligibilityModel) => model.set(3, "bad", "../jobs"),
+      arrange: (model: EligibilityModel) => model.setNode(3, "bad", "../jobs"),
     },
     {
       title: "signs the client of a same-named node in another datacenter",
@@ -375,28 +381,28 @@ describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
     { title: "has a client that is down", arrange: (model: EligibilityModel) => (model.client(3).isReady = false) },
   ])("ignores a bad node that $title, and does not count it toward the limit", async ({ arrange }) => {
     const model = new EligibilityModel(5);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     arrange(model);
     model.startLeader();
-    await model.pass(300);
+    await model.passSeconds(300);
     expect(model.calls).toEqual([]);
     expect(model.log).toEqual([expect.stringContaining("a bad host stays eligible")]);
-    model.set(2, "bad");
-    await model.pass(130);
-    expect(model.ineligible).toEqual([2]);
+    model.setNode(2, "bad");
+    await model.passSeconds(130);
+    expect(model.ineligibleNodes).toEqual([2]);
   });
 
   test("releases only the node's own client if an ineligible node then signs another node's client", async () => {
     const model = await withIneligibleNode(5);
-    model.set(3, "bad", "client-1");
-    await model.pass(600);
+    model.setNode(3, "bad", "client-1");
+    await model.passSeconds(600);
     expect(model.calls).toEqual(["client-3 ineligible", "client-3 eligible"]);
   });
 
   test("deletes the ledger entry of a purged client", async () => {
     const model = await withIneligibleNode();
     model.clients.delete("client-3");
-    await model.pass(10);
+    await model.passSeconds(10);
     expect((await model.ledger()).notes).toEqual([]);
     expect(model.errors).toEqual([]);
   });
@@ -404,7 +410,7 @@ describe("EligibilityKeeper: matching nodes to Nomad clients", () => {
 
 describe("EligibilityKeeper: changes by an operator", () => {
   test.each([
-    { title: "drains the node", act: (model: EligibilityModel) => model.drain(3) },
+    { title: "drains the node", act: (model: EligibilityModel) => model.drainNode(3) },
     {
       title: "makes it eligible and ineligible between two rounds",
       act: (model: EligibilityModel) => [true, false].forEach((value) => model.setEligible(model.client(3), value)),
@@ -412,10 +418,10 @@ describe("EligibilityKeeper: changes by an operator", () => {
   ])("undoes nothing after an operator $title", async ({ act }) => {
     const model = await withIneligibleNode();
     act(model);
-    model.set(3, "good");
-    await model.pass(900);
+    model.setNode(3, "good");
+    await model.passSeconds(900);
     await model.stop();
-    expect(model.ineligible).toEqual([3]);
+    expect(model.ineligibleNodes).toEqual([3]);
     expect((await model.ledger()).notes).toEqual([]);
     expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 left-to-operator"]);
   });
@@ -423,25 +429,25 @@ describe("EligibilityKeeper: changes by an operator", () => {
   test("does not overrule an operator who makes the node eligible until the fault is over, even under a new leader", async () => {
     const model = await withIneligibleNode();
     model.setEligible(model.client(3), true);
-    await model.pass(600);
+    await model.passSeconds(600);
     await model.stop();
     model.startLeader();
     for (const condition of ["unresponsive", "bad", "good", "bad"] as const) {
-      model.set(3, condition);
-      await model.pass(200);
+      model.setNode(3, condition);
+      await model.passSeconds(200);
     }
-    expect(model.ineligible).toEqual([]);
-    model.set(3, "good");
-    await model.pass(310);
-    model.set(3, "bad");
-    await model.pass(130);
-    expect(model.ineligible).toEqual([3]);
+    expect(model.ineligibleNodes).toEqual([]);
+    model.setNode(3, "good");
+    await model.passSeconds(310);
+    model.setNode(3, "bad");
+    await model.passSeconds(130);
+    expect(model.ineligibleNodes).toEqual([3]);
   });
 
   test("leaves a node alone for the whole fault if an operator had already made it ineligible", async () => {
     const model = await withIneligibleNode(4, (m) => m.setEligible(m.client(3), false));
     model.setEligible(model.client(3), true);
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.calls).toEqual([]);
     expect(await model.actions()).toEqual(["node-3 left-to-operator"]);
   });
@@ -462,13 +468,13 @@ describe("EligibilityKeeper: leader changes and outages", () => {
 
   test("a new leader makes the node eligible only after it has seen five good minutes itself", async () => {
     const model = await withIneligibleNode();
-    model.set(3, "good");
-    await model.pass(200);
+    model.setNode(3, "good");
+    await model.passSeconds(200);
     model.startLeader();
-    await model.pass(295);
-    expect(model.ineligible).toEqual([3]);
-    await model.pass(10);
-    expect(model.ineligible).toEqual([]);
+    await model.passSeconds(295);
+    expect(model.ineligibleNodes).toEqual([3]);
+    await model.passSeconds(10);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 
   test.each(["beforeCall", "afterCall"] as const)(
@@ -476,16 +482,16 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     async (when) => {
       const model = new EligibilityModel(4);
       crashAt(model, when);
-      model.set(3, "bad");
+      model.setNode(3, "bad");
       model.startLeader();
-      await model.pass(600);
+      await model.passSeconds(600);
       model.startLeader();
-      await model.pass(130);
+      await model.passSeconds(130);
       expect(model.calls).toEqual(["client-3 ineligible"]);
       expect(await model.actions()).toEqual(["node-3 ineligible"]);
-      model.set(3, "good");
-      await model.pass(310);
-      expect(model.ineligible).toEqual([]);
+      model.setNode(3, "good");
+      await model.passSeconds(310);
+      expect(model.ineligibleNodes).toEqual([]);
     },
   );
 
@@ -494,11 +500,11 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     async (when) => {
       const model = await withIneligibleNode();
       crashAt(model, when);
-      model.set(3, "good");
-      await model.pass(600);
+      model.setNode(3, "good");
+      await model.passSeconds(600);
       model.startLeader();
-      await model.pass(10);
-      expect(model.ineligible).toEqual([]);
+      await model.passSeconds(10);
+      expect(model.ineligibleNodes).toEqual([]);
       expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 eligible"]);
     },
   );
@@ -506,31 +512,31 @@ describe("EligibilityKeeper: leader changes and outages", () => {
   test("does not mistake an operator's later change for the result of its own lost call", async () => {
     const model = new EligibilityModel(4);
     crashAt(model, "beforeCall");
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader();
-    await model.pass(600);
+    await model.passSeconds(600);
     model.setEligible(model.client(3), false);
-    model.set(3, "good");
+    model.setNode(3, "good");
     model.startLeader();
-    await model.pass(900);
-    expect(model.ineligible).toEqual([3]);
+    await model.passSeconds(900);
+    expect(model.ineligibleNodes).toEqual([3]);
     expect(model.calls).toEqual([]);
   });
 
   test("does nothing if it has lost the leader lock without noticing", async () => {
     const model = new EligibilityModel(4);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader("on", { stillLeads: async () => false });
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.calls).toEqual([]);
     expect(model.kv.writes).toEqual([]);
   });
 
   test("does not call Nomad if the ledger's check-and-set fails", async () => {
     const model = new EligibilityModel(4);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader("on", { consul: { kvGet: (key) => model.kv.kvGet(key), kvPut: async () => false } });
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.calls).toEqual([]);
   });
 
@@ -538,32 +544,32 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     "counts an outage (%s) neither as good time nor as an unresponsive sidecar",
     async (source) => {
       const model = await withIneligibleNode();
-      model.set(3, "good");
-      await model.pass(280);
+      model.setNode(3, "good");
+      await model.passSeconds(280);
       model.answers[source] = false;
-      await model.pass(40);
+      await model.passSeconds(40);
       model.answers[source] = true;
-      await model.pass(10);
-      expect(model.ineligible).toEqual([3]);
+      await model.passSeconds(10);
+      expect(model.ineligibleNodes).toEqual([3]);
       model.answers[source] = false;
-      await model.pass(3_600);
+      await model.passSeconds(3_600);
       model.answers[source] = true;
-      await model.pass(290);
-      expect(model.ineligible).toEqual([3]);
-      await model.pass(20);
-      expect(model.ineligible).toEqual([]);
+      await model.passSeconds(290);
+      expect(model.ineligibleNodes).toEqual([3]);
+      await model.passSeconds(20);
+      expect(model.ineligibleNodes).toEqual([]);
     },
   );
 
   test("keeps the ledger entry during a Nomad outage, and makes the node eligible afterwards", async () => {
     const model = await withIneligibleNode();
     model.answers.nomad = false;
-    model.set(3, "good");
-    await model.pass(900);
+    model.setNode(3, "good");
+    await model.passSeconds(900);
     expect((await model.ledger()).notes).toMatchObject([{ phase: "ineligible" }]);
     model.answers.nomad = true;
-    await model.pass(10);
-    expect(model.ineligible).toEqual([]);
+    await model.passSeconds(10);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 
   test.each(["{", '{"version":2}', '{"version":1,"notes":[{}]}'])(
@@ -571,9 +577,9 @@ describe("EligibilityKeeper: leader changes and outages", () => {
     async (value) => {
       const model = new EligibilityModel(4);
       await model.kv.kvPut(ledgerKey("dc1"), value);
-      model.set(3, "bad");
+      model.setNode(3, "bad");
       model.startLeader();
-      await model.pass(200);
+      await model.passSeconds(200);
       expect(model.calls).toEqual([]);
       expect(model.kv.writes.length).toEqual(1);
       expect(String(model.errors[0])).toMatch("ibrl/v1/placement/dc1/eligibility is not valid");
@@ -587,21 +593,21 @@ describe("EligibilityKeeper: modes", () => {
     async (mode) => {
       const model = await withIneligibleNode();
       model.startLeader(mode);
-      await model.pass(10);
-      expect(model.ineligible).toEqual([]);
-      await model.pass(600);
+      await model.passSeconds(10);
+      expect(model.ineligibleNodes).toEqual([]);
+      await model.passSeconds(600);
       expect(model.calls).toHaveLength(2);
     },
   );
 
   test("in mode off, reads the ledger once and nothing else", async () => {
     const model = new EligibilityModel(4);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.answers.nomad = false;
     model.startLeader("off");
-    await model.pass(1);
+    await model.passSeconds(1);
     model.answers.consul = false;
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(model.errors).toEqual([]);
     expect(model.kv.writes).toEqual([]);
   });
@@ -609,13 +615,13 @@ describe("EligibilityKeeper: modes", () => {
   test("makes the node eligible at shutdown, and the next leader makes it ineligible without waiting two minutes", async () => {
     const model = await withIneligibleNode();
     await model.stop();
-    expect(model.ineligible).toEqual([]);
+    expect(model.ineligibleNodes).toEqual([]);
     expect((await model.ledger()).notes).toEqual([]);
     // Leaders of other releases search the ledger for this literal. Do not update it with a rewording.
     expect((await model.ledger()).actions.at(-1)?.reason).toBe("The placement leader stopped.");
     model.startLeader();
-    await model.pass(2);
-    expect(model.ineligible).toEqual([3]);
+    await model.passSeconds(2);
+    expect(model.ineligibleNodes).toEqual([3]);
   });
 
   test("warns that nodes may stay ineligible if it shuts down during a Nomad outage", async () => {
@@ -627,12 +633,12 @@ describe("EligibilityKeeper: modes", () => {
 
   test("in a dry run, reports each action once and changes nothing in Nomad", async () => {
     const model = new EligibilityModel(4);
-    model.addJob("shop", [1, 2, 3]);
-    model.set(3, "bad");
+    model.addJobOnNodes("shop", [1, 2, 3]);
+    model.setNode(3, "bad");
     model.startLeader("dry-run");
-    await model.pass(600);
-    model.set(3, "good");
-    await model.pass(310);
+    await model.passSeconds(600);
+    model.setNode(3, "good");
+    await model.passSeconds(310);
     expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 moved", "dry node-3 eligible"]);
     expect(model.calls).toEqual([]);
     expect(model.log.map((line) => line.slice(0, 14))).toEqual(Array(3).fill("dry run: would"));
@@ -640,12 +646,12 @@ describe("EligibilityKeeper: modes", () => {
 
   test("makes the node ineligible when the mode changes from dry-run to on", async () => {
     const model = new EligibilityModel(4);
-    model.set(3, "bad");
+    model.setNode(3, "bad");
     model.startLeader("dry-run");
-    await model.pass(130);
+    await model.passSeconds(130);
     model.startLeader("on");
-    await model.pass(130);
-    expect(model.ineligible).toEqual([3]);
+    await model.passSeconds(130);
+    expect(model.ineligibleNodes).toEqual([3]);
   });
 });
 
@@ -656,43 +662,49 @@ describe("Evacuator", () => {
   };
 
   test("moves one allocation at a time, across jobs and leader changes", async () => {
-    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
-    await model.pass(100);
+    const model = await withIneligibleNode(4, (m) => [
+      m.addJobOnNodes("a", [1, 2, 3, 3]),
+      m.addJobOnNodes("b", [1, 2, 3]),
+    ]);
+    await model.passSeconds(100);
     model.startLeader();
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(stops(model)).toEqual(["stop a-2"]);
     becomeHealthy(model);
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(stops(model)).toEqual(["stop a-2", "stop a-3"]);
     becomeHealthy(model);
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(stops(model)).toEqual(["stop a-2", "stop a-3", "stop b-2"]);
     expect((await model.actions()).filter((action) => action === "node-3 moved")).toHaveLength(3);
   });
 
   test("lets an unhealthy replacement block its own group for good, and other groups for ten minutes", async () => {
-    const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3, 3]), m.addJob("b", [1, 2, 3])]);
-    await model.pass(3_600);
+    const model = await withIneligibleNode(4, (m) => [
+      m.addJobOnNodes("a", [1, 2, 3, 3]),
+      m.addJobOnNodes("b", [1, 2, 3]),
+    ]);
+    await model.passSeconds(3_600);
     expect(stops(model)).toEqual(["stop a-2", "stop b-2"]);
   });
 
   test.each<{ title: string; prepare: (model: EligibilityModel) => unknown }>([
-    { title: "has no meta", prepare: (m) => m.addJob("a", [1, 2, 3], { hasMeta: false }) },
-    { title: "has only one allocation elsewhere", prepare: (m) => m.addJob("a", [1, 3, 3]) },
-    { title: "finds no free capacity", prepare: (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }) },
-    { title: "lacks an allocation", prepare: (m) => m.addJob("a", [1, 2, 3], { count: 4 }) },
-    { title: "has a canary", prepare: (m) => m.addJob("a", [1, 2, 3, 4], { count: 3 }) },
+    { title: "has no meta", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { hasMeta: false }) },
+    { title: "has only one allocation elsewhere", prepare: (m) => m.addJobOnNodes("a", [1, 3, 3]) },
+    { title: "finds no free capacity", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { hasRoom: false }) },
+    { title: "lacks an allocation", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { count: 4 }) },
+    { title: "has a canary", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3, 4], { count: 3 }) },
     {
       title: "has an unhealthy allocation",
-      prepare: (m) => Object.assign(m.addJob("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
+      prepare: (m) => Object.assign(m.addJobOnNodes("a", [1, 2, 3]).allocations[0] ?? {}, { isHealthy: false }),
     },
     {
       title: "has an allocation on an unresponsive node",
-      prepare: (m) => [m.addJob("a", [1, 2, 3]), m.set(2, "unresponsive")],
+      prepare: (m) => [m.addJobOnNodes("a", [1, 2, 3]), m.setNode(2, "unresponsive")],
     },
   ])("moves nothing if the job $title", async ({ prepare }) => {
     const model = await withIneligibleNode(5, prepare);
-    await model.pass(600);
+    await model.passSeconds(600);
     expect(stops(model)).toEqual([]);
   });
 
@@ -719,7 +731,10 @@ describe("Evacuator", () => {
   ])(
     "leaves a job with $options in place although one more allocation fits, and moves the next job",
     async ({ options, code }) => {
-      const model = await withIneligibleNode(4, (m) => [m.addJob("a", [1, 2, 3], options), m.addJob("b", [1, 2, 3])]);
+      const model = await withIneligibleNode(4, (m) => [
+        m.addJobOnNodes("a", [1, 2, 3], options),
+        m.addJobOnNodes("b", [1, 2, 3]),
+      ]);
       expect(stops(model)).toEqual(["stop b-2"]);
       expect(model.log.filter((line) => line.includes("stays on a bad host"))).toHaveLength(1);
       expect(await model.registry.metrics()).toContain(`allocations_staying{reason="${code}"} 1`);
@@ -732,24 +747,24 @@ describe("Evacuator", () => {
     csi("multi-node-reader-only"),
     { group: { Volumes: null, EphemeralDisk: { Sticky: false, Migrate: false } } },
   ])("moves a job with %j", async (options) => {
-    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], options));
+    const model = await withIneligibleNode(4, (m) => m.addJobOnNodes("a", [1, 2, 3], options));
     expect(stops(model)).toEqual(["stop a-2"]);
   });
 
   test("moves nothing off an ineligible node that is only degraded", async () => {
     const model = await withIneligibleNode();
-    model.set(3, "unclear");
-    model.addJob("a", [1, 2, 3]);
-    await model.pass(900);
+    model.setNode(3, "unclear");
+    model.addJobOnNodes("a", [1, 2, 3]);
+    await model.passSeconds(900);
     expect(stops(model)).toEqual([]);
   });
 
   test("moves an allocation once another node has free capacity", async () => {
-    const model = await withIneligibleNode(4, (m) => m.addJob("a", [1, 2, 3], { hasRoom: false }));
-    await model.pass(100);
+    const model = await withIneligibleNode(4, (m) => m.addJobOnNodes("a", [1, 2, 3], { hasRoom: false }));
+    await model.passSeconds(100);
     expect(model.log.filter((line) => line.includes("memory exhausted"))).toHaveLength(1);
     Object.assign(model.jobs.get("a") ?? {}, { hasRoom: true });
-    await model.pass(40);
+    await model.passSeconds(40);
     expect(stops(model)).toEqual(["stop a-2"]);
   });
 
@@ -758,10 +773,10 @@ describe("Evacuator", () => {
     async (when) => {
       const model = await withIneligibleNode();
       crashAt(model, when);
-      model.addJob("a", [1, 2, 3]);
-      await model.pass(10);
+      model.addJobOnNodes("a", [1, 2, 3]);
+      await model.passSeconds(10);
       model.startLeader();
-      await model.pass(100);
+      await model.passSeconds(100);
       expect(stops(model)).toEqual(["stop a-2"]);
       expect(await model.actions()).toEqual(["node-3 ineligible", "node-3 moved"]);
     },

@@ -24,7 +24,7 @@ import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 interface Setting extends Partial<ExplanationInputs> {
   /** The allocations run on these nodes. */
-  on: number[];
+  onNodes: number[];
   ranks?: number[];
   borrowers?: number[];
   far?: number[];
@@ -53,7 +53,7 @@ const where = (LTarget: string, Operand: string, RTarget = "") => ({ Constraints
 const ON_WORKERS = { group: where("${node.class}", "=", "worker"), failing: { worker: [1, 2] } };
 
 function scriptedNomad({
-  on,
+  onNodes,
   ranks = [1, 1, 3, 3, 4, 1],
   borrowers = [],
   far = [],
@@ -88,7 +88,9 @@ function scriptedNomad({
     if (path.startsWith("/v1/node/")) return decode({ ...CLIENTS.find(({ ID }) => path.endsWith(ID)), ModifyIndex: 1 });
     if (path.endsWith("/deployment")) return decode(deployment ?? null);
     if (path.endsWith("/allocations"))
-      return decode(on.map((n, i) => ({ ID: `alloc-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })));
+      return decode(
+        onNodes.map((n, i) => ({ ID: `alloc-${i}`, Name: `api.web[${i}]`, NodeID: `client-${n}`, ...running })),
+      );
     return decode({ ID: "api", Namespace: "default", Type: "service", Version: 0, Meta, TaskGroups, ...job });
   };
   return {
@@ -130,7 +132,7 @@ const explained = async (setting: Setting) => jobExplanationText(await explanati
 const listed = async (setting: Setting) => jobOverviewText([await explanationOf(setting)], PLAIN);
 
 test("explainJob says which ranks are borrowed, and that nothing moves for them", async () => {
-  const text = await explained({ on: [3, 4, 1], borrowers: [1, 2, 4] });
+  const text = await explained({ onNodes: [3, 4, 1], borrowers: [1, 2, 4] });
   expect(text).toContain(
     [
       "alloc-2     node-1  1 (best, provisional)",
@@ -148,7 +150,7 @@ test("explainJob says which ranks are borrowed, and that nothing moves for them"
 
 describe("explainJob, if the ranks do not fit the group", () => {
   test("compares only the allowed nodes, names the constraint, and prints the fix", async () => {
-    expect((await explained({ on: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
+    expect((await explained({ onNodes: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
       "Job api, group web: not steered by policy fast, with 1 of 3 allocations on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "The job is set to follow the ranks, but the ranks do not match the nodes that it may use.",
@@ -168,7 +170,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
   });
 
   test("compares across pools for a job in all pools, although each pool has a rank 1", async () => {
-    const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" } });
+    const text = await explained({ onNodes: [6, 6, 1], job: { NodePool: "all" } });
     expect(text).toMatch(
       /1 of 3 allocations.*only within each pool.*node-6 is worse than node-1, node-2 \(rank 1\): latency/s,
     );
@@ -176,11 +178,11 @@ describe("explainJob, if the ranks do not fit the group", () => {
   });
 
   test("counts no allocations as best if it cannot compare the pools", async () => {
-    const text = await explained({ on: [6, 6, 1], job: { NodePool: "all" }, incomparable: ["fast"] });
+    const text = await explained({ onNodes: [6, 6, 1], job: { NodePool: "all" }, incomparable: ["fast"] });
     expect(text).toMatch(/^Job api, group web: 3 allocations, with the policy fast\..*node.pool=all/s);
   });
 
-  test.each<{ selectors: string; setting: Omit<Setting, "on"> }>([
+  test.each<{ selectors: string; setting: Omit<Setting, "onNodes"> }>([
     { selectors: "'node.datacenter=north,west'", setting: { job: { Datacenters: ["*th", "west"] } } },
     {
       selectors: "'meta.tier!=cold'",
@@ -201,7 +203,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
       setting: { ...ON_WORKERS, ranks: [1, 1, 5, 5, 5, 5], tags: ["ibrl:among:node.class=archive"] },
     },
   ])("advises --among $selectors", async ({ selectors, setting }) => {
-    expect(await explained({ on: [5], ...setting })).toContain(` --like fast --among ${selectors}\n`);
+    expect(await explained({ onNodes: [5], ...setting })).toContain(` --like fast --among ${selectors}\n`);
   });
 
   test.each<{ name: string; group: object }>([
@@ -209,14 +211,20 @@ describe("explainJob, if the ranks do not fit the group", () => {
     { name: "constraint ${meta.tier} = hot,warm", group: where("${meta.tier}", "=", "hot,warm") },
     { name: 'volume "hot"', group: { Volumes: { data: { Type: "host", Source: "hot" } } } },
   ])("names the $name, for which it has no selector", async ({ name, group }) => {
-    const text = await explained({ on: [5], group, failing: { hot: [1, 2] } });
+    const text = await explained({ onNodes: [5], group, failing: { hot: [1, 2] } });
     expect(text).toContain(`ruled out by the job's ${name}.`);
     expect(text).toMatch(/^(?!.*policy put).*a common class or meta value/s);
   });
 
   test("adapts the cure to the leader, the source, a hard constraint and a job that does not follow", async () => {
     const job = { Meta: {}, Constraints: [rankConstraint("fast")] };
-    const setting = { on: [5], ...ON_WORKERS, job, rankedNames: ["fast", "near-*"], sourceArguments: ["--consul"] };
+    const setting = {
+      onNodes: [5],
+      ...ON_WORKERS,
+      job,
+      rankedNames: ["fast", "near-*"],
+      sourceArguments: ["--consul"],
+    };
     const { groups } = await explanationOf(setting, { namespace: "shop", jobId: "my api" });
     expect(groups[0]?.cure.join("\n")).toMatch(
       /^First add the pattern \*.*=worker --consul\n.*--hard --consul\n.*restart -reschedule -on-error=fail -group=web -namespace=shop 'my api'$/s,
@@ -224,7 +232,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
   });
 
   test("prints no fix for a group that only one node can take", async () => {
-    const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 2, 3, 4] } });
+    const text = await explained({ onNodes: [5], ...ON_WORKERS, failing: { worker: [1, 2, 3, 4] } });
     expect(text).toMatch(/1 of 3 allocations on the best.*Only node-5 can take this group/s);
     expect(text).not.toMatch(/worse than|policy put|can move after/);
   });
@@ -232,22 +240,24 @@ describe("explainJob, if the ranks do not fit the group", () => {
 
 describe("explainJob, if the ranks fit the group", () => {
   test("names only allowed nodes as better, and gives the leader's reason", async () => {
-    const text = await explained({ on: [5], ...ON_WORKERS, failing: { worker: [1, 3, 4] } });
+    const text = await explained({ onNodes: [5], ...ON_WORKERS, failing: { worker: [1, 3, 4] } });
     expect(text).toMatch(/\n\nnode-5 is worse than node-2 \(rank 1\).*\nalloc-0: It can move after 12:05 UTC.$/);
   });
 
   test("compares across pools by ranks that do", async () => {
     const setting = { ranks: [1, 1, 3, 3, 4, 4], tags: ["ibrl:among:node.pool=all"], job: { NodePool: "all" } };
-    expect(await explained({ on: [6], ...setting })).toMatch(/^(?!.*policy put).*node-6 is worse than node-1, node-2/s);
+    expect(await explained({ onNodes: [6], ...setting })).toMatch(
+      /^(?!.*policy put).*node-6 is worse than node-1, node-2/s,
+    );
   });
 
   test("does not blame the values of a node that the policy leaves out", async () => {
-    const text = await explained({ on: [1], ranks: [5, 5, 1, 1, 3, 5], tags: ["ibrl:among:node.class=worker"] });
+    const text = await explained({ onNodes: [1], ranks: [5, 5, 1, 1, 3, 5], tags: ["ibrl:among:node.class=worker"] });
     expect(text).toContain("(rank 1): it has missing measurements, or does not match node.class=worker");
   });
 
   test("says in the first line that the ranks are frozen", async () => {
-    expect(await explained({ on: [1], currentPolicies: [] })).toMatch(/^.*by policy fast, whose ranks are frozen/);
+    expect(await explained({ onNodes: [1], currentPolicies: [] })).toMatch(/^.*by policy fast, whose ranks are frozen/);
   });
 
   test.each<{ name: string; group: object }>([
@@ -257,14 +267,14 @@ describe("explainJob, if the ranks fit the group", () => {
     { name: 'volume "ebs"', group: { Volumes: { data: { Type: "csi", Source: "ebs" } } } },
     { name: 'device "nvidia/gpu"', group: { Tasks: [{ Resources: { Devices: [{ Name: "nvidia/gpu" }] } }] } },
   ])("says that it cannot judge the $name", async ({ name, group }) => {
-    expect(await explained({ on: [1], group, failing: { refused: "refused" } })).toContain(
+    expect(await explained({ onNodes: [1], group, failing: { refused: "refused" } })).toContain(
       `cannot evaluate the job's ${name},`,
     );
   });
 
   test("is silent about distinct_hosts, and the constraints that Nomad adds", async () => {
     for (const group of [where("", "distinct_hosts"), where("${attr.consul.version}", "semver", ">= 1.8.0")])
-      expect(await explained({ on: [1], group })).not.toContain("cannot evaluate");
+      expect(await explained({ onNodes: [1], group })).not.toContain("cannot evaluate");
   });
 });
 
@@ -275,20 +285,20 @@ describe("explainJob, during a deployment", () => {
   });
 
   test("marks the canary, does not count it, and names the promotion in place of the leader's reason", async () => {
-    const text = await explained({ on: [5, 1, 2, 1], deployment: deployment({}) });
+    const text = await explained({ onNodes: [5, 1, 2, 1], deployment: deployment({}) });
     expect(text).toMatch(/2 of 3 allocations.*is waiting for promotion: `nomad job promote api`.*alloc-3 \(canary\)/s);
     expect(text).not.toContain("can move after");
   });
 
   test("names the limit that can keep a canary from being placed", async () => {
     const group = where("${meta.zone}", "distinct_property", "2");
-    const text = await explained({ on: [1, 1, 2], group, deployment: deployment({ PlacedCanaries: null }) });
+    const text = await explained({ onNodes: [1, 1, 2], group, deployment: deployment({ PlacedCanaries: null }) });
     expect(text).toContain("a canary that is not running. The job's distinct_property on ${meta.zone} counts canaries");
   });
 
   test("asks for no promotion that is automatic, done or cancelled", async () => {
     for (const one of [deployment({ AutoPromote: true }), deployment({ Promoted: true }), deployment({}, "failed")])
-      expect(await explained({ on: [1, 1, 2, 2], deployment: one })).not.toContain("promot");
+      expect(await explained({ onNodes: [1, 1, 2, 2], deployment: one })).not.toContain("promot");
   });
 });
 
@@ -297,8 +307,8 @@ describe("both forms of cluster explain, before a failover", () => {
   const Templates = [{ EmbeddedTmpl: '{{ service "api" }}', ChangeMode: "restart" }];
   const web = { Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...served("consul") };
   test.each<Partial<Setting> & { follows: string; says: string }>([
-    { group: { Count: 2 }, on: [1, 2], follows: "no", says: 'add ibrl_min_healthy = "1"' },
-    { group: { Count: 1 }, on: [], follows: "no", says: 'add ibrl_min_healthy = "0"' },
+    { group: { Count: 2 }, onNodes: [1, 2], follows: "no", says: 'add ibrl_min_healthy = "1"' },
+    { group: { Count: 1 }, onNodes: [], follows: "no", says: 'add ibrl_min_healthy = "0"' },
     { group: { Volumes: { logs: { Type: "host", Source: "logs" } } }, follows: "no", says: 'host volume "logs"' },
     { group: { ...served("consul"), Tasks: [{ Templates }] }, follows: "no", says: "lists its own service" },
     { job: { Meta: { ibrl_folow_ranks: "true" } }, follows: "no", says: "Did you mean ibrl_follow_ranks?" },
@@ -312,7 +322,7 @@ describe("both forms of cluster explain, before a failover", () => {
       follows: "in its datacenter",
       says: "the group's meta turns",
     },
-    { group: served("nomad"), on: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
+    { group: served("nomad"), onNodes: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
     { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
     { deployment: { Status: "running", TaskGroups: {} }, follows: "not now", says: "its deployment must end first" },
     {
@@ -326,7 +336,7 @@ describe("both forms of cluster explain, before a failover", () => {
       says: "round trips. Replace the blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
     },
   ])("say: $says", async ({ follows, says, ...setting }) => {
-    const job = await explanationOf({ on: [1, 1, 2], ...setting });
+    const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
     expect(jobExplanationText(job, PLAIN)).toContain(says);
     const list = jobOverviewText([job], PLAIN);
     expect(list).toMatch(new RegExp(`^api +web .*  ${follows}$`, "m"));
@@ -334,11 +344,11 @@ describe("both forms of cluster explain, before a failover", () => {
   });
 
   test.each<Partial<Setting>>([
-    { job: { Meta: {} }, group: { Count: 2 }, on: [1, 2] },
+    { job: { Meta: {} }, group: { Count: 2 }, onNodes: [1, 2] },
     { group: { Meta: { ibrl_follow_ranks: "false" } } },
     { job: { Meta: { ibrl_follow_ranks: "true" }, Datacenters: ["east"] } },
   ])("have no remark on a group that is as its owner wants it: %j", async (setting) => {
-    const job = await explanationOf({ on: [1, 1, 2], ...setting });
+    const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
     expect(jobOverviewText([job], PLAIN).split("\n")).toHaveLength(2);
     expect(jobExplanationText(job, PLAIN)).not.toMatch(/Warning|Note/);
   });
@@ -362,12 +372,12 @@ const RELEASED_SPREAD = { Spreads: [evenSideSpread("fast")] };
 
 describe("a group with the spread over the sides", () => {
   test.each([
-    { on: [3, 1, 2], share: "2 of 3, 1", job: {} },
-    { on: [3, 1], share: "1 of 2, 1", job: { Meta: {} } },
-    { on: [3, 4, 5, 1, 1, 2], share: "3 of 6, 3", job: {} },
-  ])("has no obstacle on the nodes $on", async ({ on, share, job }) => {
+    { onNodes: [3, 1, 2], share: "2 of 3, 1", job: {} },
+    { onNodes: [3, 1], share: "1 of 2, 1", job: { Meta: {} } },
+    { onNodes: [3, 4, 5, 1, 1, 2], share: "3 of 6, 3", job: {} },
+  ])("has no obstacle on the nodes $onNodes", async ({ onNodes, share, job }) => {
     const stays = [{ allocationId: "alloc-0", code: "no-room-on-better-nodes", reason: "It stays." }];
-    const setting = { ...ZONED, on, job, stays, group: { ...SPREAD, Count: on.length } };
+    const setting = { ...ZONED, onNodes, job, stays, group: { ...SPREAD, Count: onNodes.length } };
     expect((await listed(setting)).split("\n").slice(1)).toEqual([expect.stringContaining(`${share} spread out`)]);
     expect(await explained(setting)).not.toMatch(/worse than|competes|It stays|Note/);
     expect((await explanationOf(setting)).groups[0]?.copies[0]).toMatchObject({
@@ -377,10 +387,10 @@ describe("a group with the spread over the sides", () => {
   });
 
   test.each<Setting>([
-    { on: [3, 4, 1] },
-    { on: [3], group: { ...SPREAD, Count: 1 } },
-    { on: [3, 1, 2], warned: new Map([["node-3", "it loses packets"]]) },
-    { on: [3, 1, 2], group: {} },
+    { onNodes: [3, 4, 1] },
+    { onNodes: [3], group: { ...SPREAD, Count: 1 } },
+    { onNodes: [3, 1, 2], warned: new Map([["node-3", "it loses packets"]]) },
+    { onNodes: [3, 1, 2], group: {} },
   ])("is not far by design with too much far, a fault or no spread (case %#)", async (setting) => {
     const text = await explained({ ...ZONED, group: SPREAD, ...setting });
     expect(text).toContain("node-3 is worse than");
@@ -388,7 +398,7 @@ describe("a group with the spread over the sides", () => {
   });
 
   test("keeps the spread in the fix for ranks that do not fit", async () => {
-    const setting = { on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, ...SPREAD } };
+    const setting = { onNodes: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, ...SPREAD } };
     expect(await explained({ ...setting, far: [4, 5] })).toContain("policy render fast-class-worker --spread\n");
     expect(await explained({ ...setting, far: [3, 4, 5] })).toContain("policy render fast-class-worker\n");
   });
@@ -396,7 +406,7 @@ describe("a group with the spread over the sides", () => {
   test.each(["too-many-misses", "no-lasting-gain"])("is not far by design after the leader's %s", async (code) => {
     const stays = [{ allocationId: "alloc-0", code, reason: "It gained nothing." }];
     for (const form of [explained, listed]) {
-      const text = await form({ ...ZONED, on: [3, 1, 2], group: SPREAD, stays });
+      const text = await form({ ...ZONED, onNodes: [3, 1, 2], group: SPREAD, stays });
       expect(text).toMatch(/^(?!.*\d spread out).*some allocations cannot move|^(?!.*\d spread out).*not now/s);
       expect(text).toContain(": It gained nothing.");
     }
@@ -404,13 +414,13 @@ describe("a group with the spread over the sides", () => {
 
   test("is far by design beside a better far client only if its blocks treat those alike", async () => {
     const isByDesign = async (group: object) =>
-      (await explanationOf({ ...ZONED, on: [5, 1, 2], group })).groups[0]?.copies[0]?.isFarByDesign;
+      (await explanationOf({ ...ZONED, onNodes: [5, 1, 2], group })).groups[0]?.copies[0]?.isFarByDesign;
     expect([await isByDesign(SPREAD), await isByDesign(RELEASED_SPREAD)]).toEqual([true, false]);
   });
 
   test.each<Setting & { cause: RegExp }>([
-    { on: [1, 1, 2], far: [], cause: /is known to be outside the target's zone.*--zone-from-datacenter/ },
-    { on: [4, 5, 5], job: { Datacenters: ["north"] }, cause: /is in the target's zone\./ },
+    { onNodes: [1, 1, 2], far: [], cause: /is known to be outside the target's zone.*--zone-from-datacenter/ },
+    { onNodes: [4, 5, 5], job: { Datacenters: ["north"] }, cause: /is in the target's zone\./ },
   ])("is told to render without --spread if no client $cause", async ({ cause, ...setting }) => {
     for (const form of [explained, listed])
       expect(await form({ ...ZONED, group: SPREAD, ...setting })).toMatch(
@@ -423,7 +433,7 @@ describe("a group with the spread over the sides", () => {
   test.each<Partial<Setting>>([{ sites: { ...ZONED.sites, hasLostZone: true } }, { ranks: [1, 1, 6, 6, 6, 1] }])(
     "keeps its spread while the other zones are down or faulty (case %#)",
     async (outage) => {
-      const setting = { ...ZONED, on: [1, 1, 2], far: [], ...outage };
+      const setting = { ...ZONED, onNodes: [1, 1, 2], far: [], ...outage };
       expect(await explained({ ...setting, group: SPREAD })).not.toMatch(/label them|policy render/);
       expect(await explained({ ...setting, group: RELEASED_SPREAD })).toContain(
         "`hypercore policy render fast --spread`",
@@ -432,7 +442,7 @@ describe("a group with the spread over the sides", () => {
   );
 
   test("is recognized in the answer of a sidecar of release 0.12, and gets no advice on its blocks", async () => {
-    const { reader } = scriptedNomad({ on: [1, 1, 2], far: ZONED.far, group: SPREAD });
+    const { reader } = scriptedNomad({ onNodes: [1, 1, 2], far: ZONED.far, group: SPREAD });
     const read = await reader.read({ namespace: "default", jobId: "api" });
     const ownRules = SPREAD.Spreads.map(({ Attribute }) => `spread on ${Attribute}`);
     const groups = read?.groups.map((group) => ({ ...group, blocks: undefined, hasSideSpread: false, ownRules }));
@@ -444,47 +454,47 @@ describe("a group with the spread over the sides", () => {
   test("shows why the leader has not spread it out", async () => {
     const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
     for (const form of [explained, listed])
-      expect(await form({ ...ZONED, on: [1, 1, 2], group: SPREAD, stays })).toContain(": No far node has room.");
+      expect(await form({ ...ZONED, onNodes: [1, 1, 2], group: SPREAD, stays })).toContain(": No far node has room.");
   });
 });
 
 describe("a gathered group", () => {
   test.each<Setting & { note: RegExp }>([
-    { on: [1, 1, 2], note: /in one zone, east.*`hypercore policy render fast --spread`.*IBRL moves/ },
-    { on: [2, 2, 2], job: { Meta: {} }, note: /on one client, node-2.*--spread.*`nomad alloc stop alloc-0`/ },
+    { onNodes: [1, 1, 2], note: /in one zone, east.*`hypercore policy render fast --spread`.*IBRL moves/ },
+    { onNodes: [2, 2, 2], job: { Meta: {} }, note: /on one client, node-2.*--spread.*`nomad alloc stop alloc-0`/ },
     {
-      on: [1, 1, 2],
+      onNodes: [1, 1, 2],
       job: { Meta: {} },
       group: SPREAD,
       note: /single point of failure. A spread places only new.*alloc stop/,
     },
-    { on: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
-    { on: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*single point of failure. IBRL moves/s },
+    { onNodes: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
+    { onNodes: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*single point of failure. IBRL moves/s },
     {
-      on: [1, 1, 2],
+      onNodes: [1, 1, 2],
       group: { Spreads: SPREAD.Spreads },
       note: /First replace the job's blocks, which are a mixture of different versions or options. IBRL moves/,
     },
-    { on: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
-    { on: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
+    { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
+    { onNodes: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
     expect(await explained({ ...ZONED, ...setting })).toMatch(note);
   });
 
   test.each<Setting>([
-    { on: [1], group: { Count: 1 } },
-    { on: [1, 2] },
-    { on: [3, 4, 5] },
-    { on: [1, 1, 2], job: { Datacenters: ["east"] } },
-    { on: [1, 1, 2], ranks: [1, 1, 6, 6, 5, 1] },
-    { on: [1, 1, 1], job: { Type: "batch" } },
+    { onNodes: [1], group: { Count: 1 } },
+    { onNodes: [1, 2] },
+    { onNodes: [3, 4, 5] },
+    { onNodes: [1, 1, 2], job: { Datacenters: ["east"] } },
+    { onNodes: [1, 1, 2], ranks: [1, 1, 6, 6, 5, 1] },
+    { onNodes: [1, 1, 1], job: { Type: "batch" } },
   ])("is not reported for %j", async (setting) => {
     expect(await explained({ ...ZONED, ...setting })).not.toContain("single point of failure");
   });
 
   test("shares one line of the list with the others, and still follows", async () => {
-    const api = await explanationOf({ ...ZONED, on: [1, 1, 2] });
-    const shop = await explanationOf({ ...ZONED, on: [2, 2, 2], job: { Meta: {} } });
+    const api = await explanationOf({ ...ZONED, onNodes: [1, 1, 2] });
+    const shop = await explanationOf({ ...ZONED, onNodes: [2, 2, 2], job: { Meta: {} } });
     expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
       /yes\n.*no\n\napi, shop: Note: All .*for a fix\.$/,
     );
@@ -497,12 +507,12 @@ describe("a group with outdated blocks", () => {
   test.each<Partial<Setting> & { blocks: string; flags: string }>([
     { group: { Spreads: [] }, blocks: "released-plain", flags: "" },
     { group: RELEASED_SPREAD, job: hard, blocks: "released-spread", flags: " --spread --hard" },
-    { group: { ...RELEASED_SPREAD, Count: 1 }, on: [1], blocks: "released-spread", flags: " --count 1" },
+    { group: { ...RELEASED_SPREAD, Count: 1 }, onNodes: [1], blocks: "released-spread", flags: " --count 1" },
     { group: RELEASED_SPREAD, far: [], blocks: "released-spread", flags: "" },
     { group: { Spreads: SPREAD.Spreads }, sourceArguments: ["--consul"], blocks: "mixed", flags: " --spread --consul" },
     { group: SPREAD, job: { Affinities: rankAffinities("fast") }, blocks: "mixed", flags: " --spread" },
   ])("gets the command for $blocks blocks, with$flags", async ({ blocks, flags, ...setting }) => {
-    const job = await explanationOf({ ...ZONED, on: [3, 1, 2], ...setting });
+    const job = await explanationOf({ ...ZONED, onNodes: [3, 1, 2], ...setting });
     const renderCommand = `hypercore policy render fast${flags}`;
     expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
     for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
@@ -513,7 +523,7 @@ describe("a group with outdated blocks", () => {
     const groups = { api: RELEASED_SPREAD, blog: { Spreads: [] }, cart: SPREAD, docs: { Spreads: SPREAD.Spreads } };
     const jobs = await Promise.all(
       Object.entries(groups).map(([jobId, group]) =>
-        explanationOf({ ...ZONED, on: [3, 1, 2], group }, { namespace: "default", jobId }),
+        explanationOf({ ...ZONED, onNodes: [3, 1, 2], group }, { namespace: "default", jobId }),
       ),
     );
     expect(jobOverviewText(jobs, PLAIN).match(/.*outdated.*/g)).toEqual([
@@ -522,7 +532,11 @@ describe("a group with outdated blocks", () => {
   });
 
   test("gets only the fix for ranks that do not fit, which replaces the blocks too", async () => {
-    const text = await explained({ on: [5], ...ON_WORKERS, group: { ...ON_WORKERS.group, Spreads: [], Count: 1 } });
+    const text = await explained({
+      onNodes: [5],
+      ...ON_WORKERS,
+      group: { ...ON_WORKERS.group, Spreads: [], Count: 1 },
+    });
     expect(text.match(/policy render.*/g)).toEqual(["policy render fast-class-worker --count 1"]);
   });
 });
@@ -545,7 +559,7 @@ describe("a far client in another region", () => {
     for (const form of [explained, listed])
       expect(
         /Warning: (.*) from the policy's target.*`datacenters`/.exec(
-          await form({ ...ZONED, on: [3, 1, 2], decisions, ...setting }),
+          await form({ ...ZONED, onNodes: [3, 1, 2], decisions, ...setting }),
         )?.[1],
       ).toBe(warns ? "node-5 is 80 ms" : undefined);
   });
@@ -553,36 +567,39 @@ describe("a far client in another region", () => {
 
 describe("a crowded client", () => {
   const noteOf = async ({ group, ...setting }: Setting) =>
-    (await explanationOf({ ...ZONED, ...setting, group: { Count: setting.on.length, ...group } })).groups[0]
+    (await explanationOf({ ...ZONED, ...setting, group: { Count: setting.onNodes.length, ...group } })).groups[0]
       ?.crowdingNote;
 
   test.each<Setting & { note: RegExp }>([
-    { on: [3, 1, 1, 4], note: /^node-1 runs 2 of the group's 4 .* node-2 is equally good.*`nomad alloc stop alloc-1`/ },
-    { on: [3, 3, 3, 1, 1, 1], group: SPREAD, note: /^node-1 and node-3 each run 3 of the group's 6 allocations/ },
-    { on: [5, 5, 1, 2], group: SPREAD, note: /^node-5 runs 2 .* node-3 is equally good/ },
+    {
+      onNodes: [3, 1, 1, 4],
+      note: /^node-1 runs 2 of the group's 4 .* node-2 is equally good.*`nomad alloc stop alloc-1`/,
+    },
+    { onNodes: [3, 3, 3, 1, 1, 1], group: SPREAD, note: /^node-1 and node-3 each run 3 of the group's 6 allocations/ },
+    { onNodes: [5, 5, 1, 2], group: SPREAD, note: /^node-5 runs 2 .* node-3 is equally good/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
     expect(await noteOf(setting)).toMatch(note);
   });
 
   test.each<Setting>([
-    { on: [1, 1, 3] },
-    { on: [1, 1, 3, 4, 5] },
-    { on: [1, 1, 2, 2] },
-    { on: [5, 5, 1, 2] },
-    { on: [1, 1, 3, 4], group: { Count: 6 } },
-    { on: [1, 1, 3, 4], warned: new Map([["node-2", "it loses packets"]]) },
-    { on: [1, 1, 3, 4], nodes: CLIENTS.map(({ Name }) => ({ name: Name, alive: Name !== "node-2" }) as NodeView) },
-    { on: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
-    { on: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
-    { on: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
-    { on: [1, 1, 3, 4], deployment: { Status: "running", TaskGroups: {} } },
+    { onNodes: [1, 1, 3] },
+    { onNodes: [1, 1, 3, 4, 5] },
+    { onNodes: [1, 1, 2, 2] },
+    { onNodes: [5, 5, 1, 2] },
+    { onNodes: [1, 1, 3, 4], group: { Count: 6 } },
+    { onNodes: [1, 1, 3, 4], warned: new Map([["node-2", "it loses packets"]]) },
+    { onNodes: [1, 1, 3, 4], nodes: CLIENTS.map(({ Name }) => ({ name: Name, alive: Name !== "node-2" }) as NodeView) },
+    { onNodes: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
+    { onNodes: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
+    { onNodes: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
+    { onNodes: [1, 1, 3, 4], deployment: { Status: "running", TaskGroups: {} } },
   ])("is not reported for %j", async (setting) => {
     expect(await noteOf(setting)).toBeNull();
   });
 
   test("is named by both forms", async () => {
     for (const form of [explained, listed])
-      expect(await form({ ...ZONED, on: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } })).toContain(
+      expect(await form({ ...ZONED, onNodes: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } })).toContain(
         "Note: node-1 runs 2",
       );
   });
@@ -590,7 +607,7 @@ describe("a crowded client", () => {
 
 test("allocations that stay for the same reason share a line", async () => {
   const stays = ["No room.", "It waits.", "No room."].map((reason, i) => ({ allocationId: `alloc-${i}`, reason }));
-  expect(await explained({ on: [3, 4, 5], stays })).toMatch(/\nalloc-0, alloc-2: No room.\nalloc-1: It waits.$/);
+  expect(await explained({ onNodes: [3, 4, 5], stays })).toMatch(/\nalloc-0, alloc-2: No room.\nalloc-1: It waits.$/);
 });
 
 describe("a distinct_property constraint", () => {
@@ -608,7 +625,7 @@ describe("a distinct_property constraint", () => {
     { job: { ...atMost(2), TaskGroups: [web, { Name: "other", Count: 5 }] }, limit: "1, below its count of 3" },
   ])("limits the group to $limit (case %#)", async ({ limit, ...setting }) => {
     for (const form of [explained, listed]) {
-      const text = await form({ on: [1, 3], failing, ...setting });
+      const text = await form({ onNodes: [1, 3], failing, ...setting });
       expect(/distinct_property on \S+ limits the group to ([^.]+)/.exec(text)?.[1]).toBe(limit);
     }
   });
@@ -626,16 +643,16 @@ describe("a move", () => {
   };
 
   test("is called a move, but not in the JSON", async () => {
-    const setting = { on: [1, 2], moves: [move] };
+    const setting = { onNodes: [1, 2], moves: [move] };
     expect(await listed(setting)).toContain("  moving\n\napi: An allocation is moving off node-3.");
     expect(await explained(setting)).not.toContain("unhealthy");
-    expect(jobDocument(await explanationOf(setting))).toEqual(jobDocument(await explanationOf({ on: [1, 2] })));
+    expect(jobDocument(await explanationOf(setting))).toEqual(jobDocument(await explanationOf({ onNodes: [1, 2] })));
   });
 
   test.each<Setting>([
-    { on: [1, 2], moves: [{ ...move, hasFailed: true }] },
-    { on: [1, 2], moves: [{ ...move, namespace: "other" }] },
-    { on: [1], moves: [move] },
+    { onNodes: [1, 2], moves: [{ ...move, hasFailed: true }] },
+    { onNodes: [1, 2], moves: [{ ...move, namespace: "other" }] },
+    { onNodes: [1], moves: [move] },
   ])("hides no other trouble (case %#)", async (setting) => {
     expect(await listed(setting)).toContain("not now");
   });
@@ -647,20 +664,20 @@ describe("a group's checks", () => {
 
   test("leave out services with a port, which one line names", async () => {
     const linesFor = async (group: object) =>
-      (await explained({ on: [1, 1, 2], group })).match(/These services have a port.*/g);
+      (await explained({ onNodes: [1, 1, 2], group })).match(/These services have a port.*/g);
     expect(await linesFor({ Services, Tasks })).toEqual([expect.stringMatching(/become healthy: api and admin\.$/)]);
     expect([await linesFor({ Services }), await linesFor({ Tasks })]).toEqual([null, null]);
   });
 
   test.each([true, false])("that are unread need --consul only through a sidecar (%s)", async (readsConsul) => {
-    const text = await explained({ on: [1, 1, 2], group: { Services: Tasks[0]?.Services }, readsConsul });
+    const text = await explained({ onNodes: [1, 1, 2], group: { Services: Tasks[0]?.Services }, readsConsul });
     expect([text.includes("--role services"), text.includes("--consul")]).toEqual([true, !readsConsul]);
   });
 });
 
 describe("RankedJobReader", () => {
   test("lists the clients once for all jobs with the same policy and constraint", async () => {
-    const { reader, filters } = scriptedNomad({ on: [5], ...ON_WORKERS });
+    const { reader, filters } = scriptedNomad({ onNodes: [5], ...ON_WORKERS });
     await Promise.all(["a", "b", "c"].map((jobId) => reader.read({ namespace: "default", jobId })));
     expect(filters).toHaveLength(10);
   });
@@ -670,11 +687,11 @@ describe("jobOverviewText", () => {
   test("counts each group's allocations on the best nodes, and gives each reason once", async () => {
     const named = (jobId: string, setting: Setting) => explanationOf(setting, { namespace: "default", jobId });
     const jobs = await Promise.all([
-      named("api", { on: [5, 1, 2] }),
-      named("blog", { on: [3, 1, 2], job: { Meta: {} } }),
-      named("cart", { on: [1, 1, 2] }),
-      named("docs", { on: [4, 4, 4], job: { Meta: {} } }),
-      named("encode", { on: [5, 5, 5], ...ON_WORKERS }),
+      named("api", { onNodes: [5, 1, 2] }),
+      named("blog", { onNodes: [3, 1, 2], job: { Meta: {} } }),
+      named("cart", { onNodes: [1, 1, 2] }),
+      named("docs", { onNodes: [4, 4, 4], job: { Meta: {} } }),
+      named("encode", { onNodes: [5, 5, 5], ...ON_WORKERS }),
     ]);
     expect(jobOverviewText(jobs, PLAIN).split("\n")).toEqual([
       "JOB     GROUP  POLICY  ON BEST NODES  FOLLOWS",
@@ -694,12 +711,12 @@ describe("jobOverviewText", () => {
   });
 
   test("gives the runs of a job one row, also if that job is gone", async () => {
-    const batch = (jobId: string, on: number[], more = {}) =>
-      explanationOf({ on, job: { Type: "batch", Meta: {}, ...more } }, { namespace: "default", jobId });
+    const batch = (jobId: string, onNodes: number[], more = {}) =>
+      explanationOf({ onNodes, job: { Type: "batch", Meta: {}, ...more } }, { namespace: "default", jobId });
     const jobs = await Promise.all([
       batch("backup/periodic-1800000000", [1]),
       batch("encode", [], { ParameterizedJob: {} }),
-      ...[[1, 2], [3], [4]].map((on, i) => batch(`encode/dispatch-1800000000-0000000${i}`, on)),
+      ...[[1, 2], [3], [4]].map((onNodes, i) => batch(`encode/dispatch-1800000000-0000000${i}`, onNodes)),
     ]);
     expect(jobOverviewText(jobs, PLAIN).split("\n").slice(1)).toEqual([
       "backup  web    fast    1 of 1 (1 run)   no",

@@ -12,9 +12,9 @@ const Checks = [{ Name: "ready" }];
 const SERVICE = { Services: [{ Name: "api", Checks }] };
 const main = (fields: object = {}) => ({ Name: "main", ...fields });
 
-async function warningsFor(group: object, dependents: DependentJob[] = [], on = [1, 2, 3]): Promise<string[]> {
+async function warningsFor(group: object, dependents: DependentJob[] = [], onNodes = [1, 2, 3]): Promise<string[]> {
   const model = new EligibilityModel(3);
-  model.addJob("api", on, { followsRanks: true, fields: { Name: "api" }, group });
+  model.addJobOnNodes("api", onNodes, { followsRanks: true, fields: { Name: "api" }, group });
   return moveWarnings(await model.nomad().job({ namespace: "default", jobId: "api" }), "web", dependents);
 }
 

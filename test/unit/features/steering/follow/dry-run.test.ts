@@ -9,19 +9,20 @@ import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 const Affinities = rankAffinities("near");
 const Meta = { ibrl_follow_ranks: "dry-run" };
 
-function cluster(ranks: Rank[]) {
+/** Starts a leader in a cluster in which node 1 has the first of these ranks, node 2 the second, and so on. */
+function clusterWithRanks(ranks: Rank[]) {
   const model = new EligibilityModel(ranks.length);
   model.ranks = ranks;
   model.startFollowingLeader();
-  const add = (name: string, on: number[], more: object = { fields: { Meta } }) =>
-    model.addJob(name, on, { hasMeta: false, followsRanks: true, group: { Affinities }, ...more });
+  const addOnNodes = (name: string, onNodes: number[], more: object = { fields: { Meta } }) =>
+    model.addJobOnNodes(name, onNodes, { hasMeta: false, followsRanks: true, group: { Affinities }, ...more });
   const records = async () => (await model.ledger()).following?.dryRuns ?? [];
   const recorded = async () => (await records()).map(({ allocationId }) => allocationId);
   const failOver = (id: string, newRanks: Rank[]) => {
     Object.assign(model, { target: { id, isFollowedQuickly: true }, ranks: newRanks });
-    return model.pass(120);
+    return model.passSeconds(120);
   };
-  return { model, add, records, recorded, failOver };
+  return { model, addOnNodes, records, recorded, failOver };
 }
 
 describe("a dry run", () => {
@@ -29,10 +30,10 @@ describe("a dry run", () => {
     { level: "job", more: { fields: { Meta } } },
     { level: "group", more: { group: { Affinities, Meta } } },
   ])("of a $level stops nothing, and records the first move of a following twin", async ({ more }) => {
-    const { model, add, records } = cluster([1, 1, 3, 4]);
-    add("dry", [2, 3, 4], more);
-    add("twin", [2, 3, 4], {});
-    await model.pass(400);
+    const { model, addOnNodes, records } = clusterWithRanks([1, 1, 3, 4]);
+    addOnNodes("dry", [2, 3, 4], more);
+    addOnNodes("twin", [2, 3, 4], {});
+    await model.passSeconds(400);
     expect(model.calls).toEqual(["stop twin-2"]);
     const { actions, following } = await model.ledger();
     const [{ node, what, reason }] = actions as [(typeof actions)[0]];
@@ -41,23 +42,23 @@ describe("a dry run", () => {
   });
 
   test("records and plans only once, also under a new leader that does not know the target at first", async () => {
-    const { model, add, recorded } = cluster([1, 1, 3, 4]);
-    add("api", [2, 3, 4]);
-    await model.pass(1_000);
+    const { model, addOnNodes, recorded } = clusterWithRanks([1, 1, 3, 4]);
+    addOnNodes("api", [2, 3, 4]);
+    await model.passSeconds(1_000);
     const { target, ranks } = model;
     Object.assign(model, { target: undefined, ranks: [5, 5, 5, 5] });
     model.startFollowingLeader();
-    await model.pass(60);
+    await model.passSeconds(60);
     Object.assign(model, { target, ranks });
-    await model.pass(1_000);
+    await model.passSeconds(1_000);
     expect(await recorded()).toEqual(["api-2"]);
     expect(model.plannedOn).toHaveLength(1);
     expect(await model.stayCodes()).toEqual(["dry-run", "dry-run-queued"]);
   });
 
   test("records each failover, also one to a place where the database has been before", async () => {
-    const { model, add, recorded, failOver } = cluster([1, 1, 3, 3, 3]);
-    add("api", [1, 1, 2]);
+    const { model, addOnNodes, recorded, failOver } = clusterWithRanks([1, 1, 3, 3, 3]);
+    addOnNodes("api", [1, 1, 2]);
     await failOver("second", [3, 3, 1, 1, 3]);
     await failOver("first", [1, 1, 3, 3, 3]);
     await failOver("second", [3, 3, 1, 1, 3]);
@@ -67,8 +68,8 @@ describe("a dry run", () => {
   });
 
   test("records again if another node gets worse, or the same one turns poor", async () => {
-    const { model, add, recorded } = cluster([1, 1, 3]);
-    add("api", [1, 2, 3]);
+    const { model, addOnNodes, recorded } = clusterWithRanks([1, 1, 3]);
+    addOnNodes("api", [1, 2, 3]);
     const phases: Rank[][] = [
       [1, 1, 3],
       [1, 1, 4],
@@ -77,37 +78,37 @@ describe("a dry run", () => {
     ];
     for (const ranks of phases) {
       model.ranks = ranks;
-      await model.pass(400);
+      await model.passSeconds(400);
     }
     expect(await recorded()).toEqual(["api-2", "api-1", "api-2"]);
   });
 
   test("records nothing if the real move would not begin, and says why", async () => {
-    const { model, add, recorded } = cluster([1, 1, 3]);
-    add("api", [1, 2, 3]).hasRoom = false;
-    await model.pass(400);
+    const { model, addOnNodes, recorded } = clusterWithRanks([1, 1, 3]);
+    addOnNodes("api", [1, 2, 3]).hasRoom = false;
+    await model.passSeconds(400);
     expect(await recorded()).toEqual([]);
     expect(await model.stayCodes()).toEqual(["no-room-on-better-nodes"]);
   });
 
   test("keeps a refused plan out of the metrics and the notices", async () => {
-    const { model, add } = cluster([1, 1, 3]);
-    add("api", [1, 2, 3]);
+    const { model, addOnNodes } = clusterWithRanks([1, 1, 3]);
+    addOnNodes("api", [1, 2, 3]);
     model.failures.set("plan api", "permission");
-    await model.pass(400);
+    await model.passSeconds(400);
     expect(await model.stayCodes()).toEqual(["call-failed"]);
     expect(await model.registry.metrics()).not.toContain("call-failed");
-    add("twin", [1, 2, 3], {});
+    addOnNodes("twin", [1, 2, 3], {});
     model.failures.set("plan twin", "permission");
-    await model.pass(400);
+    await model.passSeconds(400);
     expect(await model.registry.metrics()).toContain('reason="call-failed"} 1');
   });
 
   test("is listed beside the real moves, but is no action of an incident", async () => {
-    const { model, add } = cluster([1, 1, 3]);
-    add("dry", [1, 2, 3]);
-    add("twin", [1, 2, 3], {});
-    await model.pass(400);
+    const { model, addOnNodes } = clusterWithRanks([1, 1, 3]);
+    addOnNodes("dry", [1, 2, 3]);
+    addOnNodes("twin", [1, 2, 3], {});
+    await model.passSeconds(400);
     const ledger = await model.ledger();
     const { actions } = nomadReportOf([{ name: ledgerKey("dc1"), value: Buffer.from(encodeLedger(ledger)) }]);
     expect(actions.map(({ isDryRun }) => String(isDryRun)).sort()).toEqual(["false", "true"]);
@@ -115,15 +116,15 @@ describe("a dry run", () => {
   });
 
   test("keeps 200 records, and drops only those whose allocations no longer wait", async () => {
-    const { model, add, records, failOver } = cluster([1, 1, 3]);
-    for (let i = 0; i < 205; i++) add(`job${i}`, [1, 2, 3]);
+    const { model, addOnNodes, records, failOver } = clusterWithRanks([1, 1, 3]);
+    for (let i = 0; i < 205; i++) addOnNodes(`job${i}`, [1, 2, 3]);
     await failOver("second", [1, 1, 3]);
     const full = await records();
-    await model.pass(70);
+    await model.passSeconds(70);
     expect(full).toHaveLength(200);
     expect(await records()).toEqual(full);
     model.jobs.get("job0")!.followsRanks = false;
-    await model.pass(70);
+    await model.passSeconds(70);
     expect((await records()).slice(0, -1)).toEqual(full.slice(1));
     expect(await records()).toHaveLength(200);
   });

@@ -30,12 +30,16 @@ const MOUNT = { Tasks: [{ Name: "main", Config: { volumes: ["/srv/queue:/data"] 
 function following({ ranks, onNodes, group = {} }: { ranks: Rank[]; onNodes: number[]; group?: object }) {
   const model = new EligibilityModel(ranks.length);
   model.ranks = ranks;
-  const job = model.addJob("api", onNodes, { hasMeta: false, followsRanks: true, group: { Affinities, ...group } });
+  const job = model.addJobOnNodes("api", onNodes, {
+    hasMeta: false,
+    followsRanks: true,
+    group: { Affinities, ...group },
+  });
   model.startFollowingLeader();
-  /** Lets time pass, in which each replacement becomes healthy. */
-  const pass = async (minutes: number) => {
+  /** Advances the time, and makes all replacements healthy every 30 s. */
+  const passMinutes = async (minutes: number) => {
     for (let step = 0; step < minutes * 2; step++) {
-      await model.pass(30);
+      await model.passSeconds(30);
       for (const allocation of job.allocations) allocation.isHealthy = allocation.isLive;
     }
   };
@@ -51,39 +55,39 @@ function following({ ranks, onNodes, group = {} }: { ranks: Rank[]; onNodes: num
       clientId: live.at(i - 1)!.clientId,
     }));
   };
-  return { model, job, pass, redeploy };
+  return { model, job, passMinutes, redeploy };
 }
 
 describe("RankFollower", () => {
   test("moves the worst allocation after five minutes, and the next one only when the replacement is healthy", async () => {
-    const { model, pass } = following({ ranks: [1, 1, 3, 4], onNodes: [2, 3, 4] });
-    await model.pass(290);
+    const { model, passMinutes } = following({ ranks: [1, 1, 3, 4], onNodes: [2, 3, 4] });
+    await model.passSeconds(290);
     expect(model.calls).toEqual([]);
     expect(await model.stayCodes()).toEqual(["waiting"]);
-    await model.pass(60);
+    await model.passSeconds(60);
     expect(await model.stayCodes()).toEqual(["moving", "queued"]);
-    await model.pass(1_140);
+    await model.passSeconds(1_140);
     expect(model.calls).toEqual(["stop api-2"]);
-    await pass(3);
+    await passMinutes(3);
     expect(model.calls).toEqual(["stop api-2", "stop api-1"]);
     expect(await model.actions()).toEqual(["node-4 followed", "node-3 followed"]);
-    await pass(30);
+    await passMinutes(30);
     expect((await model.ledger()).following).toEqual({ attempts: [], stays: [] });
   });
 
   test("waits for the configured time", async () => {
     const { model } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
     model.startFollowingLeader("on", 900_000);
-    await model.pass(890);
+    await model.passSeconds(890);
     expect(model.calls).toEqual([]);
-    await model.pass(50);
+    await model.passSeconds(50);
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
   test.each<Rank>([6, 9])("moves two of three allocations off a bad node of rank %i after a minute", async (rank) => {
-    const { model, pass } = following({ ranks: [1, 1, rank], onNodes: [2, 3, 3] });
-    model.set(3, "bad");
-    await pass(2.5);
+    const { model, passMinutes } = following({ ranks: [1, 1, rank], onNodes: [2, 3, 3] });
+    model.setNode(3, "bad");
+    await passMinutes(2.5);
     expect(model.calls).toEqual(["stop api-1", "stop api-2"]);
   });
 
@@ -143,8 +147,8 @@ describe("RankFollower", () => {
       codes: ["group-incomplete"],
     },
   ])("leaves an allocation $title", async ({ ranks, onNodes, group, codes }) => {
-    const { model, pass } = following({ ranks, onNodes, group });
-    await pass(7);
+    const { model, passMinutes } = following({ ranks, onNodes, group });
+    await passMinutes(7);
     expect(model.calls).toEqual([]);
     expect(model.errors).toEqual([]);
     expect(await model.stayCodes()).toEqual(codes);
@@ -158,47 +162,47 @@ describe("RankFollower", () => {
   ])(
     "leaves rank 2 while the best node has fewer of the group: $stops stops from $onNodes",
     async ({ onNodes, stops }) => {
-      const { model, pass } = following({ ranks: [1, 2, 2], onNodes });
-      await pass(9);
+      const { model, passMinutes } = following({ ranks: [1, 2, 2], onNodes });
+      await passMinutes(9);
       expect(model.calls).toHaveLength(stops);
       expect(await model.stayCodes()).toEqual(["better-nodes-taken"]);
     },
   );
 
   test("leaves a job whose owner has just withdrawn the request", async () => {
-    const { model, job, pass } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
-    await model.pass(295);
+    const { model, job, passMinutes } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
+    await model.passSeconds(295);
     job.followsRanks = false;
-    await pass(7);
+    await passMinutes(7);
     expect(model.calls).toEqual([]);
   });
 
   test("asks for room only on usable nodes of the same pool and datacenter, and writes nothing while it waits", async () => {
-    const { model, job, pass } = following({ ranks: [1, 1, 1, 1, 1, 3], onNodes: [6, 6, 6] });
+    const { model, job, passMinutes } = following({ ranks: [1, 1, 1, 1, 1, 3], onNodes: [6, 6, 6] });
     model.client(2).pool = "gpu";
     model.client(3).datacenter = "edge";
-    model.drain(4);
-    model.set(5, "bad");
+    model.drainNode(4);
+    model.setNode(5, "bad");
     job.hasRoom = false;
-    await model.pass(320);
+    await model.passSeconds(320);
     expect(model.plannedOn).toEqual([["client-1"]]);
     expect(await model.stayCodes()).toEqual(["no-room-on-better-nodes"]);
     expect(await model.registry.metrics()).toContain('allocations_staying{reason="no-room-on-better-nodes"} 3');
     const write = jest.spyOn(model.kv, "kvPut");
-    await pass(5);
+    await passMinutes(5);
     expect(model.calls).toEqual([]);
     expect(write.mock.calls).toEqual([]);
   });
 
   test("begins the wait again after a minute with a good rank", async () => {
-    const { model, pass } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
-    await pass(4.5);
+    const { model, passMinutes } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
+    await passMinutes(4.5);
     model.ranks = [1, 1, 1];
-    await pass(1);
+    await passMinutes(1);
     model.ranks = [1, 1, 3];
-    await pass(4.5);
+    await passMinutes(4.5);
     expect(model.calls).toEqual([]);
-    await pass(1.5);
+    await passMinutes(1.5);
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
@@ -225,26 +229,26 @@ describe("RankFollower", () => {
   ])(
     "does not count the time in which $title: after $paused minutes, it waits for $left more",
     async ({ paused, left, outage }) => {
-      const { model, pass } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
+      const { model, passMinutes } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
       const { ranks, target, answers } = model;
-      await pass(4);
+      await passMinutes(4);
       Object.assign(model, outage);
-      await pass(paused);
+      await passMinutes(paused);
       Object.assign(model, { ranks, target, answers });
-      await pass(left - 0.5);
+      await passMinutes(left - 0.5);
       expect(model.calls).toEqual([]);
-      await pass(1.5);
+      await passMinutes(1.5);
       expect(model.calls).toEqual(["stop api-2"]);
     },
   );
 
   test("moves an allocation with a mount if its owner accepts that", async () => {
-    const { model, pass } = following({
+    const { model, passMinutes } = following({
       ranks: [1, 1, 3],
       onNodes: [1, 2, 3],
       group: { ...MOUNT, Meta: { ibrl_leave_data: "true" } },
     });
-    await pass(7);
+    await passMinutes(7);
     expect(model.calls).toEqual(["stop api-2"]);
   });
 
@@ -259,13 +263,13 @@ describe("RankFollower", () => {
   ])(
     "moves only as many allocations as $name allows, in any number of versions",
     async ({ name, group, fields, moves }) => {
-      const on = name === "an even spread" ? [1, 3, 3, 4] : [1, 3, 3, 4, 4];
-      const { model, job, pass, redeploy } = following({ ranks: [1, 1, 3, 3], onNodes: on, group });
+      const onNodes = name === "an even spread" ? [1, 3, 3, 4] : [1, 3, 3, 4, 4];
+      const { model, job, passMinutes, redeploy } = following({ ranks: [1, 1, 3, 3], onNodes, group });
       job.fields = fields;
       for (const n of [1, 2, 3, 4]) model.client(n).properties = new Map([[ZONE, n <= 2 ? "a" : "b"]]);
       for (let version = 0; version < 3; version++) {
         redeploy();
-        await pass(9);
+        await passMinutes(9);
       }
       expect(model.calls.length).toEqual(moves);
       expect(await model.stayCodes()).toEqual(["own-rules"]);
@@ -283,10 +287,10 @@ describe("RankFollower", () => {
     },
     { title: "off a faulty node to any good one", group: {}, ranks: [4, 4, 5, 6], targets: ["client-1", "client-2"] },
   ])("moves an allocation $title", async ({ group, ranks, targets }) => {
-    const { model, pass } = following({ ranks, onNodes: [1, 1, 3, 4], group });
+    const { model, passMinutes } = following({ ranks, onNodes: [1, 1, 3, 4], group });
     for (const n of [1, 2, 3, 4]) model.client(n).properties = new Map([[ZONE, n <= 2 ? "a" : "b"]]);
-    if (ranks[3] === 6) model.set(4, "bad");
-    await pass(7);
+    if (ranks[3] === 6) model.setNode(4, "bad");
+    await passMinutes(7);
     expect(model.calls).toEqual(["stop api-3"]);
     expect(model.plannedOn).toEqual([targets]);
   });
@@ -329,12 +333,12 @@ describe("RankFollower", () => {
       targets: ["client-1", "client-2"],
     },
   ])("for another datacenter, stops $title", async ({ rank, fields, isByDatacenter, targets }) => {
-    const { model, job, pass } = following({ ranks: [1, 1, rank], onNodes: [1, 1, 3] });
+    const { model, job, passMinutes } = following({ ranks: [1, 1, rank], onNodes: [1, 1, 3] });
     job.fields = fields;
     model.scope = { isByDatacenter };
     ["eu-a", "us-a", "eu-b"].forEach((name, i) => (model.client(i + 1).datacenter = name));
-    if (rank === 6) model.set(3, "bad");
-    await pass(7);
+    if (rank === 6) model.setNode(3, "bad");
+    await passMinutes(7);
     expect(model.plannedOn.flat()).toEqual(targets);
     expect(model.calls.length).toEqual(Math.min(1, targets.length));
   });
@@ -369,50 +373,50 @@ describe("RankFollower", () => {
       targets: [],
     },
   ])("for another pool, stops $title", async ({ rank, NodePool, isAcrossPools, targets }) => {
-    const { model, job, pass } = following({ ranks: [1, 1, rank, 1], onNodes: [3, 4, 4] });
+    const { model, job, passMinutes } = following({ ranks: [1, 1, rank, 1], onNodes: [3, 4, 4] });
     model.scope = { isAcrossPools };
     for (const n of [3, 4]) model.client(n).pool = "edge";
     model.client(4).datacenter = "far";
     job.fields = { NodePool, Datacenters: [model.client(1).datacenter] };
-    if (rank === 6) model.set(3, "bad");
-    await pass(7);
+    if (rank === 6) model.setNode(3, "bad");
+    await passMinutes(7);
     expect(model.plannedOn.flat()).toEqual(targets);
     expect(model.calls.length).toEqual(Math.min(1, targets.length));
   });
 
   test("retries an unlucky move after ten minutes, and then moves the other allocations", async () => {
-    const { model, job, pass } = following({ ranks: [1, 1, 3, 3], onNodes: [3, 3, 4] });
-    job.replacesOn = 4;
-    await pass(14);
+    const { model, job, passMinutes } = following({ ranks: [1, 1, 3, 3], onNodes: [3, 3, 4] });
+    job.replacesOnNode = 4;
+    await passMinutes(14);
     expect(model.calls.length).toEqual(1);
     expect(await model.stayCodes()).toEqual(["retry-backoff"]);
-    job.replacesOn = 2;
-    await pass(5);
+    job.replacesOnNode = 2;
+    await passMinutes(5);
     expect(model.calls.length).toEqual(4);
     expect(await model.stayCodes()).toEqual([]);
   });
 
   test.each<{ title: string; change: (setting: ReturnType<typeof following>) => void }>([
-    { title: "a node turns bad", change: ({ model }) => ((model.ranks = [1, 1, 6, 3]), model.set(3, "bad")) },
+    { title: "a node turns bad", change: ({ model }) => ((model.ranks = [1, 1, 6, 3]), model.setNode(3, "bad")) },
     { title: "other nodes become the best", change: ({ model }) => (model.ranks = [3, 3, 3, 1]) },
     { title: "the database moves", change: ({ model }) => (model.target = { id: "second", isFollowedQuickly: true }) },
-    { title: "its target is drained", change: ({ model }) => model.drain(1) },
+    { title: "its target is drained", change: ({ model }) => model.drainNode(1) },
     { title: "the job's blocks change", change: ({ job }) => (job.group = { Affinities: rankAffinities("near", 3) }) },
   ])("gives up after three misses, also in new versions and under a new leader, until $title", async ({ change }) => {
     const setting = following({ ranks: [1, 1, 3, 3], onNodes: [2, 2, 3] });
-    const { model, job, pass, redeploy } = setting;
-    job.replacesOn = 3;
-    await pass(34);
+    const { model, job, passMinutes, redeploy } = setting;
+    job.replacesOnNode = 3;
+    await passMinutes(34);
     expect(model.calls).toHaveLength(2);
     for (let version = 0; version < 3; version++) {
       redeploy();
       model.startFollowingLeader();
-      await pass(18);
+      await passMinutes(18);
     }
     expect(model.calls.length).toEqual(3);
     expect(await model.stayCodes()).toEqual(["too-many-misses"]);
     change(setting);
-    await pass(2);
+    await passMinutes(2);
     expect(model.calls).toHaveLength(4);
   });
 
@@ -420,21 +424,21 @@ describe("RankFollower", () => {
     { borrowers: [5], stops: 3 },
     { borrowers: [], stops: 1 },
   ])("counts landing on an unmeasured client as a miss, unless it has a loan: %j", async ({ borrowers, stops }) => {
-    const { model, job, pass } = following({ ranks: [3, 3, 3, 1, 5], onNodes: [1, 2, 3] });
-    model.borrowers = borrowers;
-    job.replacesOn = 5;
-    await pass(12);
+    const { model, job, passMinutes } = following({ ranks: [3, 3, 3, 1, 5], onNodes: [1, 2, 3] });
+    model.borrowerNodes = borrowers;
+    job.replacesOnNode = 5;
+    await passMinutes(12);
     expect(model.calls).toHaveLength(stops);
   });
 
   test.each([0.5, 9])("lets a job rest that spoils its nodes' ranks within %d minutes", async (minutes) => {
-    const { model, job, pass } = following({ ranks: [3, 3, 3, 1, 1, 1, 1], onNodes: [1, 2, 3] });
+    const { model, job, passMinutes } = following({ ranks: [3, 3, 3, 1, 1, 1, 1], onNodes: [1, 2, 3] });
     const isUsed = (n: number) => job.allocations.some(({ isLive, clientId }) => isLive && clientId === `client-${n}`);
     model.beforeCall = () =>
-      (job.replacesOn = model.ranks!.findLastIndex((rank, i) => rank === 1 && !isUsed(i + 1)) + 1);
+      (job.replacesOnNode = model.ranks!.findLastIndex((rank, i) => rank === 1 && !isUsed(i + 1)) + 1);
     const run = async () => {
       for (let passed = 0; passed < 72; passed += minutes) {
-        await pass(minutes);
+        await passMinutes(minutes);
         model.ranks = model.ranks!.map((_, i) => (isUsed(i + 1) ? 3 : 1));
       }
       return model.calls.length;
@@ -446,34 +450,34 @@ describe("RankFollower", () => {
   });
 
   test("keeps following a target that changes its zone every 40 minutes", async () => {
-    const { model, job, pass } = following({ ranks: [1, 1, 3, 3], onNodes: [1, 1, 2] });
+    const { model, job, passMinutes } = following({ ranks: [1, 1, 3, 3], onNodes: [1, 1, 2] });
     for (const best of [3, 1, 3, 1]) {
       model.ranks = best === 1 ? [1, 1, 3, 3] : [3, 3, 1, 1];
-      job.replacesOn = best;
-      await pass(40);
+      job.replacesOnNode = best;
+      await passMinutes(40);
     }
     expect(model.calls).toHaveLength(12);
   });
 
   test("follows again after a futile move once the good and the worse nodes have changed places", async () => {
-    const { model, job, pass } = following({ ranks: [1, 1, 3, 3], onNodes: [1, 2, 3] });
-    job.replacesOn = 3;
-    await pass(7);
+    const { model, job, passMinutes } = following({ ranks: [1, 1, 3, 3], onNodes: [1, 2, 3] });
+    job.replacesOnNode = 3;
+    await passMinutes(7);
     model.ranks = [3, 3, 1, 1];
-    await pass(8);
+    await passMinutes(8);
     expect(model.calls).toEqual(["stop api-2", "stop api-0", "stop api-1"]);
   });
 
   test.each(["plan api", "stop api-2"])("says why if Nomad refuses to %s, and tries again later", async (call) => {
-    const { model, pass } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
+    const { model, passMinutes } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
     model.failures.set(call, "permission");
-    await pass(8);
+    await passMinutes(8);
     expect((await model.ledger()).following?.stays).toMatchObject([
       { code: "call-failed", reason: expect.stringContaining(`${call}: permission`) },
     ]);
     expect(model.log).toEqual(["cannot move a job's allocations to better ranks"]);
     model.failures.clear();
-    await pass(4);
+    await passMinutes(4);
     expect(model.calls).toEqual(["stop api-2"]);
   });
 });

@@ -34,24 +34,24 @@ interface Layout {
   onNodes: number[];
   ranks?: Rank[];
   sides?: string;
-  replacesOn?: number;
+  replacesOnNode?: number;
   group?: object;
 }
 
-function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOn = 3, group }: Layout) {
+function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOnNode = 3, group }: Layout) {
   const model = Object.assign(new EligibilityModel(ranks.length), { ranks, sides });
-  const job = model.addJob("api", onNodes, {
+  const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: false,
     followsRanks: true,
-    replacesOn,
+    replacesOnNode,
     group: { Affinities, Spreads: [SPREAD], Meta: { ibrl_min_healthy: "0" }, ...group },
   });
   model.startFollowingLeader();
   const live = () => job.allocations.filter(({ isLive }) => isLive);
-  /** Lets time pass, in which each replacement becomes healthy. Returns the number of each allocation's node. */
-  const after = async (minutes: number) => {
+  /** Advances the time, and makes all replacements healthy. Returns the allocations' nodes, such as "113" for 1, 1 and 3. */
+  const nodesAfterMinutes = async (minutes: number) => {
     for (let step = 0; step < minutes * 2; step++) {
-      await model.pass(30);
+      await model.passSeconds(30);
       for (const allocation of live()) allocation.isHealthy = true;
     }
     return live()
@@ -59,7 +59,7 @@ function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOn =
       .sort()
       .join("");
   };
-  return { model, job, live, after };
+  return { model, job, live, nodesAfterMinutes };
 }
 
 describe("renderedBlocksOf", () => {
@@ -114,46 +114,50 @@ describe("a group with the blocks of --spread", () => {
       ends: "111444",
       codes: ["far-by-design"],
     },
-    { title: "moves outwards", onNodes: [1, 2, 2], replacesOn: 3, ends: "123", codes: ["far-by-design"] },
+    { title: "moves outwards", onNodes: [1, 2, 2], replacesOnNode: 3, ends: "123", codes: ["far-by-design"] },
     { title: "leaves rank 6", ranks: [1, 1, 6], sides: "nn-", onNodes: [1, 2, 3], ends: "112", codes: ["no-far-node"] },
-    { title: "leaves rank 9", ranks: [9, 1, 3], sides: "-nf", onNodes: [1, 2], replacesOn: 3, ends: "23" },
+    { title: "leaves rank 9", ranks: [9, 1, 3], sides: "-nf", onNodes: [1, 2], replacesOnNode: 3, ends: "23" },
     { title: "stays on rank 5", ranks: [1, 1, 5], sides: "nn-", onNodes: [1, 2, 3], ends: "123", codes: [] },
     { title: "stays on a slow near node", ranks: [1, 3, 1, 1], onNodes: [1, 2, 3], ends: "123" },
     { title: "stays on a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], ends: "124" },
     { title: "stays far if only far nodes are better", ranks: [4, 4, 1, 3], onNodes: [3, 4, 4], ends: "344" },
     { title: "stays if no client has a side", sides: "", onNodes: [1, 3, 4], ends: "134" },
   ])("$title", async ({ ends, codes, ...layout }) => {
-    const { model, after } = spreading({ replacesOn: 1, group: WITH_SPREAD, ...layout });
-    expect(await after(12)).toBe(ends);
+    const { model, nodesAfterMinutes } = spreading({ replacesOnNode: 1, group: WITH_SPREAD, ...layout });
+    expect(await nodesAfterMinutes(12)).toBe(ends);
     const isWellPlaced = expect.stringMatching(/^(far-by-design|ranks-count-alike)$/);
     expect(await model.stayCodes()).toEqual(codes ?? [isWellPlaced]);
     if (ends === layout.onNodes.join("")) expect(model.calls).toEqual([]);
   });
 
   test("does not take room on a better far node for room on the near side", async () => {
-    const { model, job, after } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
+    const { model, job, nodesAfterMinutes } = spreading({
+      ranks: [1, 1, 2, 3],
+      onNodes: [4, 4, 4],
+      group: WITH_SPREAD,
+    });
     job.fitsOn = (id) => id === "client-3";
-    expect([await after(7), await model.stayCodes()]).toEqual(["444", ["no-room-on-better-nodes"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["444", ["no-room-on-better-nodes"]]);
   });
 
   test("counts an inward move that ends on a better far node as a miss", async () => {
-    const { model, after } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
-    expect([await after(12), await model.stayCodes()]).toEqual(["344", ["retry-backoff"]]);
+    const { model, nodesAfterMinutes } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
+    expect([await nodesAfterMinutes(12), await model.stayCodes()]).toEqual(["344", ["retry-backoff"]]);
   });
 
   test("is not held back by a rank that the clients' properties still show", async () => {
     const group = { ...WITH_SPREAD, Affinities: [...WITH_SPREAD.Affinities, SSD] };
-    const { model, after } = spreading({ onNodes: [1, 3, 4], replacesOn: 2, group });
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 3, 4], replacesOnNode: 2, group });
     for (const n of [1, 2]) model.client(n).properties = new Map([[RANKS, "6"]]);
-    expect(await after(7)).toBe("124");
+    expect(await nodesAfterMinutes(7)).toBe("124");
   });
 });
 
 describe("a group with the plain blocks", () => {
   test("gathers on the best nodes, although its guard is a spread", async () => {
-    const { model, after } = spreading({ onNodes: [1, 2, 3], replacesOn: 1, group: PLAIN });
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 3], replacesOnNode: 1, group: PLAIN });
     for (const [i, rank] of model.ranks.entries()) model.client(i + 1).properties = new Map([[RANKS, String(rank)]]);
-    expect(await after(7)).toBe("112");
+    expect(await nodesAfterMinutes(7)).toBe("112");
   });
 });
 
@@ -194,55 +198,55 @@ describe("a move for a better rank, with the released spread over the sides", ()
       title: "leaves a slow near node for a far one",
       ranks: [3, 3, 1, 1],
       onNodes: [1, 1, 2, 3],
-      replacesOn: 4,
+      replacesOnNode: 4,
       ends: "1234",
     },
-    { title: "leaves a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], replacesOn: 3, ends: "123" },
+    { title: "leaves a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], replacesOnNode: 3, ends: "123" },
     { title: "leaves a poor node", ranks: [1, 1, 6], sides: "nnF", onNodes: [1, 2, 3], ends: "112" },
     { title: "gathers the group if no client has a side", sides: "", onNodes: [1, 3, 4], ends: "111" },
     { title: "does not count an unconfirmed side", sides: "nnfF", onNodes: [3, 3, 3, 4, 4, 4], ends: "333444" },
   ])("$title", async ({ ends, ...layout }) => {
-    expect(await spreading({ replacesOn: 1, ...layout }).after(12)).toBe(ends);
+    expect(await spreading({ replacesOnNode: 1, ...layout }).nodesAfterMinutes(12)).toBe(ends);
   });
 
   test("uses the new sides right after a failover, although the clients' properties show the old ones", async () => {
     const Constraints = [{ LTarget: "${meta.rack}", Operand: "distinct_property", RTarget: "3" }];
-    const { model, after } = spreading({ onNodes: [1, 2, 3], group: { Constraints } });
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 3], group: { Constraints } });
     for (const n of [1, 2, 3, 4])
       model.client(n).properties = new Map([
         [SPREAD.Attribute, n < 3 ? "near" : "far"],
         ["${meta.rack}", "r1"],
       ]);
-    expect([await after(6), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
+    expect([await nodesAfterMinutes(6), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
     Object.assign(model, { ranks: [3, 3, 1, 1], sides: "ffnn", target: { id: "second", isFollowedQuickly: true } });
-    expect([await after(3), await model.stayCodes()]).toEqual(["233", ["far-by-design"]]);
+    expect([await nodesAfterMinutes(3), await model.stayCodes()]).toEqual(["233", ["far-by-design"]]);
   });
 });
 
 describe("an outward move", () => {
   test("leaves the most crowded client after the usual wait, even after a failover, until three quarters are near", async () => {
-    const { model, after } = spreading({ onNodes: [1, 1, 2, 2, 2, 2] });
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 1, 2, 2, 2, 2] });
     model.target = { id: "second", isFollowedQuickly: true };
-    expect([await after(4.5), await model.stayCodes()]).toEqual(["112222", ["waiting-to-spread"]]);
-    expect(await after(3)).toBe("112233");
+    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual(["112222", ["waiting-to-spread"]]);
+    expect(await nodesAfterMinutes(3)).toBe("112233");
     expect((await model.ledger()).actions[0]?.reason).toContain(
       "Too many of its group's allocations ran near the target of policy near.",
     );
-    await after(32);
+    await nodesAfterMinutes(32);
     expect([model.calls.length, (await model.ledger()).following?.attempts]).toEqual([2, []]);
   });
 
   test("does not pass over the most crowded client because its allocations are newer", async () => {
-    const { live, after } = spreading({ onNodes: [1, 2, 2] });
-    await after(3);
+    const { live, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2] });
+    await nodesAfterMinutes(3);
     for (const allocation of live().slice(1)) allocation.id += "-new";
-    expect(await after(3)).toBe("123");
+    expect(await nodesAfterMinutes(3)).toBe("123");
   });
 
   test("also applies to allocations that wait in vain for a better near client", async () => {
-    const { job, after } = spreading({ ranks: [1, 3, 3, 3], onNodes: [2, 2] });
+    const { job, nodesAfterMinutes } = spreading({ ranks: [1, 3, 3, 3], onNodes: [2, 2] });
     job.fitsOn = (id) => id !== "client-1";
-    expect(await after(6)).toBe("23");
+    expect(await nodesAfterMinutes(6)).toBe("23");
   });
 
   test.each<Partial<Layout> & { title: string; codes: string[]; change?: (model: EligibilityModel) => unknown }>([
@@ -264,7 +268,12 @@ describe("an outward move", () => {
     },
     { title: "while the target is missing", change: (model) => (model.target = undefined), codes: [] },
     { title: "in a single zone", sides: "nnnn", codes: ["no-far-node"] },
-    { title: "for a borrowed side", sides: "nnF-", change: (model) => (model.borrowers = [3]), codes: ["no-far-node"] },
+    {
+      title: "for a borrowed side",
+      sides: "nnF-",
+      change: (model) => (model.borrowerNodes = [3]),
+      codes: ["no-far-node"],
+    },
     {
       title: "into another pool",
       sides: "nnf-",
@@ -284,7 +293,7 @@ describe("an outward move", () => {
     },
     {
       title: "beside an unresponsive client",
-      change: (model) => model.set(4, "unresponsive"),
+      change: (model) => model.setNode(4, "unresponsive"),
       codes: ["unresponsive-node"],
     },
     { title: "beside a dead client that the leader never saw", sides: "nnfN", codes: ["unresponsive-node"] },
@@ -296,103 +305,108 @@ describe("an outward move", () => {
       codes: ["own-rules"],
     },
   ])("does not happen $title", async ({ change, codes, ...layout }) => {
-    const { model, after } = spreading({ onNodes: [1, 2, 2], ...layout });
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2], ...layout });
     change?.(model);
-    await after(7);
+    await nodesAfterMinutes(7);
     expect([model.calls, await model.stayCodes()]).toEqual([[], codes]);
   });
 
   test.each<[string, (model: EligibilityModel) => unknown]>([
-    ["takes no work", (model) => model.drain(4)],
+    ["takes no work", (model) => model.drainNode(4)],
     ["has lost its side", (model) => (model.sides = "nnf-")],
     ["is in another pool", (model) => (model.client(4).pool = "gpu")],
   ])("is not held up by an unresponsive client that %s", async (_, change) => {
-    const { model, after } = spreading({ onNodes: [1, 2, 2], sides: "nnfF" });
-    model.set(4, "unresponsive");
-    expect(await after(6)).toBe("122");
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2], sides: "nnfF" });
+    model.setNode(4, "unresponsive");
+    expect(await nodesAfterMinutes(6)).toBe("122");
     change(model);
-    expect(await after(1)).toBe("123");
+    expect(await nodesAfterMinutes(1)).toBe("123");
   });
 
   test("needs one far client with room that was healthy for the whole wait", async () => {
-    const { model, job, after } = spreading({ onNodes: [1, 2] });
+    const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2] });
     job.fitsOn = (id) => id === "client-3";
-    await after(4);
-    model.set(3, "unresponsive");
-    await after(0.5);
-    model.set(3, "good");
-    expect(await after(4.5)).toBe("12");
-    expect(await after(1.5)).toBe("23");
+    await nodesAfterMinutes(4);
+    model.setNode(3, "unresponsive");
+    await nodesAfterMinutes(0.5);
+    model.setNode(3, "good");
+    expect(await nodesAfterMinutes(4.5)).toBe("12");
+    expect(await nodesAfterMinutes(1.5)).toBe("23");
   });
 
   test("begins its wait again after a gap in which the leader could not see the far client", async () => {
-    const { model, after } = spreading({ onNodes: [1, 2] });
-    await after(4);
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2] });
+    await nodesAfterMinutes(4);
     model.answers.view = false;
-    await after(2);
+    await nodesAfterMinutes(2);
     model.answers.view = true;
-    expect(await after(4.5)).toBe("12");
-    expect(await after(1.5)).toBe("23");
+    expect(await nodesAfterMinutes(4.5)).toBe("12");
+    expect(await nodesAfterMinutes(1.5)).toBe("23");
   });
 
   test("needs a far client that distinct_hosts leaves free", async () => {
     const Constraints = [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }];
-    const layout = { ranks: [1, 1, 1, 1, 3, 3] as Rank[], onNodes: [1, 2, 3, 4, 5], replacesOn: 6 };
-    const { model, after } = spreading({ ...layout, sides: "nnnnf-", group: { Constraints } });
-    expect([await after(7), model.calls, await model.stayCodes()]).toEqual([
+    const layout = { ranks: [1, 1, 1, 1, 3, 3] as Rank[], onNodes: [1, 2, 3, 4, 5], replacesOnNode: 6 };
+    const { model, nodesAfterMinutes } = spreading({ ...layout, sides: "nnnnf-", group: { Constraints } });
+    expect([await nodesAfterMinutes(7), model.calls, await model.stayCodes()]).toEqual([
       "12345",
       [],
       ["far-by-design", "no-far-node"],
     ]);
     model.sides = "nnnnff";
-    expect([await after(6), model.plannedOn]).toEqual(["23456", [["client-6"]]]);
+    expect([await nodesAfterMinutes(6), model.plannedOn]).toEqual(["23456", [["client-6"]]]);
   });
 
   test("crosses datacenters only with the job's consent, and names the key", async () => {
-    const { model, job, after } = spreading({ onNodes: [1, 2] });
+    const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2] });
     for (const n of [3, 4]) model.client(n).datacenter = "dc2";
-    expect(await after(6)).toBe("12");
+    expect(await nodesAfterMinutes(6)).toBe("12");
     expect((await model.ledger()).following?.stays[0]?.reason).toContain('ibrl_cross_datacenters = "true"');
     job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
-    expect(await after(1)).toBe("23");
+    expect(await nodesAfterMinutes(1)).toBe("23");
   });
 
   test("ends after three misses, also under the next leader, and leaves the tries for a better rank", async () => {
-    const { model, job, after } = spreading({ onNodes: [1, 2, 2], replacesOn: 2 });
-    await after(40);
+    const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2], replacesOnNode: 2 });
+    await nodesAfterMinutes(40);
     model.startFollowingLeader();
-    await after(50);
+    await nodesAfterMinutes(50);
     expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["too-many-misses"]]);
     model.ranks = [1, 3, 3, 3];
-    job.replacesOn = 1;
-    expect(await after(8)).toBe("111");
+    job.replacesOnNode = 1;
+    expect(await nodesAfterMinutes(8)).toBe("111");
   });
 });
 
 describe("an outward move to a far client that has been faulty", () => {
   /** Lets the only far client fail `faults` times, and returns for how many minutes it then gets no work. */
   async function waitAfter(faults: number, { isAvoided = true, restMinutes = 0 } = {}) {
-    const { model, after } = spreading({ ranks: [1, 1, 3], sides: "nnf", onNodes: [1, 2], group: WITH_SPREAD });
+    const { model, nodesAfterMinutes } = spreading({
+      ranks: [1, 1, 3],
+      sides: "nnf",
+      onNodes: [1, 2],
+      group: WITH_SPREAD,
+    });
     const fail = async () => {
-      Object.assign(model, { ranks: [1, 1, 6], sides: "nn-" }).set(3, isAvoided ? "bad" : "good");
-      await after(1);
+      Object.assign(model, { ranks: [1, 1, 6], sides: "nn-" }).setNode(3, isAvoided ? "bad" : "good");
+      await nodesAfterMinutes(1);
       // The rank outlasts the finding, and both are one fault.
-      model.set(3, "good");
-      await after(0.5);
+      model.setNode(3, "good");
+      await nodesAfterMinutes(0.5);
       Object.assign(model, { ranks: [1, 1, 3], sides: "nnf" });
     };
     model.pause.isPaused = true;
     for (let earlier = 1; earlier < faults; earlier++) {
       await fail();
-      await after(1);
+      await nodesAfterMinutes(1);
     }
-    await model.pass(60 * restMinutes);
+    await model.passSeconds(60 * restMinutes);
     await fail();
     model.pause.isPaused = false;
-    await after(1);
+    await nodesAfterMinutes(1);
     const reason = (await model.ledger()).following?.stays[0]?.reason;
     let minutes = 1;
-    while (minutes < 70 && (await after(1)) === "12") minutes++;
+    while (minutes < 70 && (await nodesAfterMinutes(1)) === "12") minutes++;
     return { minutes, reason, stoppedAt: new Date(model.time.nowMs() - 60_000).toISOString().slice(11, 16) };
   }
 
@@ -420,13 +434,13 @@ describe("an outward move whose replacement fails", () => {
   /** Each replacement runs on a far client for `runsMinutes`, fails, and is rescheduled to where its group was. */
   function failingFar(runsMinutes: number) {
     const setting = spreading({ onNodes: [1, 2, 2], group: WITH_SPREAD });
-    const { job, live, after } = setting;
+    const { job, live, nodesAfterMinutes } = setting;
     const failFor = async (minutes: number) => {
       for (let passed = 0; passed < minutes; passed++) {
-        await after(1);
+        await nodesAfterMinutes(1);
         const far = live().find(({ clientId }) => clientId === "client-3");
         if (far === undefined) continue;
-        await after(runsMinutes);
+        await nodesAfterMinutes(runsMinutes);
         job.allocations.push({ ...far, id: `${far.id}-again`, clientId: "client-2" });
         Object.assign(far, { isLive: false, fields: { ClientStatus: "failed" } });
       }
@@ -435,7 +449,7 @@ describe("an outward move whose replacement fails", () => {
   }
 
   test.each([0, 2])("is tried three times per version of the job, if it runs for %i more minutes", async (minutes) => {
-    const { model, job, live, after, failFor } = failingFar(minutes);
+    const { model, job, live, nodesAfterMinutes, failFor } = failingFar(minutes);
     await failFor(50);
     model.startFollowingLeader();
     await failFor(100);
@@ -443,16 +457,16 @@ describe("an outward move whose replacement fails", () => {
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("after the job's next deployment");
     job.version++;
     for (const allocation of live()) allocation.jobVersion++;
-    expect(await after(2)).toBe("123");
+    expect(await nodesAfterMinutes(2)).toBe("123");
   });
 });
 
 describe("a miss on a poor client", () => {
   const OWN_SPREAD = { ...PLAIN, Spreads: [...PLAIN.Spreads, { Attribute: "${meta.rack}" }] };
 
-  function missing(group: object, { isAvoided = true, replacesOn = 3 } = {}) {
-    const setting = spreading({ ranks: [1, 1, 6, 6], sides: "nn--", onNodes: [1, 1, 2, 3, 3], replacesOn, group });
-    if (isAvoided) for (const n of [3, 4]) setting.model.set(n, "bad");
+  function missing(group: object, { isAvoided = true, replacesOnNode = 3 } = {}) {
+    const setting = spreading({ ranks: [1, 1, 6, 6], sides: "nn--", onNodes: [1, 1, 2, 3, 3], replacesOnNode, group });
+    if (isAvoided) for (const n of [3, 4]) setting.model.setNode(n, "bad");
     return setting;
   }
 
@@ -461,63 +475,63 @@ describe("a miss on a poor client", () => {
     { title: "the released spread", group: RELEASED_SPREAD },
     { title: "a spread of its own", group: OWN_SPREAD },
     { title: "the released affinities, although the client has no finding", group: RELEASED_PLAIN, isAvoided: false },
-    { title: "the released affinities, if it ends on a second poor client", group: RELEASED_PLAIN, replacesOn: 4 },
+    { title: "the released affinities, if it ends on a second poor client", group: RELEASED_PLAIN, replacesOnNode: 4 },
   ])("holds for an hour a group with $title", async ({ group, ...options }) => {
-    const { model, after } = missing(group, options);
-    await after(30);
+    const { model, nodesAfterMinutes } = missing(group, options);
+    await nodesAfterMinutes(30);
     model.startFollowingLeader();
-    await after(30);
+    await nodesAfterMinutes(30);
     expect([model.calls.length, await model.stayCodes()]).toEqual([1, ["poor-node-chosen"]]);
-    await after(8);
+    await nodesAfterMinutes(8);
     expect(model.calls).toHaveLength(2);
   });
 
   test.each([PLAIN, WITH_SPREAD])("is repeated within minutes with the guard", async (group) => {
-    const { model, after } = missing(group);
-    await after(40);
+    const { model, nodesAfterMinutes } = missing(group);
+    await nodesAfterMinutes(40);
     expect([model.calls.length, await model.stayCodes()]).toEqual([5, ["too-many-misses"]]);
   });
 
   test("is repeated four times without the guard", async () => {
-    const { model, after } = missing(RELEASED_PLAIN);
-    await after(320);
+    const { model, nodesAfterMinutes } = missing(RELEASED_PLAIN);
+    await nodesAfterMinutes(320);
     expect([model.calls.length, await model.stayCodes()]).toEqual([5, ["too-many-misses"]]);
   });
 
   test("still counts when the client's fault returns within the hour", async () => {
-    const { model, after } = missing(RELEASED_PLAIN);
-    await after(4);
-    Object.assign(model, { ranks: [1, 1, 1, 6] }).set(3, "good");
-    await after(35);
-    Object.assign(model, { ranks: [1, 1, 6, 6] }).set(3, "bad");
-    await after(10);
+    const { model, nodesAfterMinutes } = missing(RELEASED_PLAIN);
+    await nodesAfterMinutes(4);
+    Object.assign(model, { ranks: [1, 1, 1, 6] }).setNode(3, "good");
+    await nodesAfterMinutes(35);
+    Object.assign(model, { ranks: [1, 1, 6, 6] }).setNode(3, "bad");
+    await nodesAfterMinutes(10);
     expect(model.calls).toHaveLength(1);
   });
 
   test("keeps the group neither on another faulty client, nor on one that has become ineligible", async () => {
-    const { model, job, after } = spreading({
+    const { model, job, nodesAfterMinutes } = spreading({
       ranks: [1, 1, 6, 1],
       sides: "",
       onNodes: [1, 1, 2, 3, 4],
       group: RELEASED_PLAIN,
     });
-    model.set(3, "bad");
-    await after(5);
-    job.replacesOn = 1;
-    Object.assign(model, { ranks: [1, 1, 6, 6] }).set(4, "bad");
-    expect(await after(3)).toBe("11123");
-    model.drain(3);
-    expect(await after(2)).toBe("11112");
+    model.setNode(3, "bad");
+    await nodesAfterMinutes(5);
+    job.replacesOnNode = 1;
+    Object.assign(model, { ranks: [1, 1, 6, 6] }).setNode(4, "bad");
+    expect(await nodesAfterMinutes(3)).toBe("11123");
+    model.drainNode(3);
+    expect(await nodesAfterMinutes(2)).toBe("11112");
   });
 });
 
 describe("a miss of an inward move", () => {
   test.each<Layout & { title: string; stops: number }>([
-    { title: "the only near client runs as many", onNodes: [1, 2, 3], replacesOn: 2, stops: 1 },
+    { title: "the only near client runs as many", onNodes: [1, 2, 3], replacesOnNode: 2, stops: 1 },
     {
       title: "that is so with the released spread",
       onNodes: [1, 2, 3],
-      replacesOn: 2,
+      replacesOnNode: 2,
       group: RELEASED_SPREAD,
       stops: 1,
     },
@@ -527,12 +541,12 @@ describe("a miss of an inward move", () => {
       ranks: [1, 1, 3, 3],
       sides: "nnff",
       onNodes: [1, 3, 4],
-      replacesOn: 3,
+      replacesOnNode: 3,
       stops: 3,
     },
   ])("allows $stops stops in all if $title", async ({ stops, ...layout }) => {
-    const { model, after } = spreading({ ranks: [1, 2, 2], sides: "nff", group: WITH_SPREAD, ...layout });
-    await after(80);
+    const { model, nodesAfterMinutes } = spreading({ ranks: [1, 2, 2], sides: "nff", group: WITH_SPREAD, ...layout });
+    await nodesAfterMinutes(80);
     expect([model.calls.length, await model.stayCodes()]).toEqual([stops, ["too-many-misses"]]);
   });
 });

@@ -52,12 +52,12 @@ class WithDatabaseHosts extends RankedCluster {
     await this.store("near-pg", JSON.parse(Buffer.from(policy).toString()) as object);
     this.keeper = this.lead("near-pg");
     Object.assign(this.kv, { members: this.members });
-    await this.pass(seconds);
+    await this.passSeconds(seconds);
     return this;
   }
 
   /** Returns the ranks at the end. */
-  async pass(seconds: number): Promise<string> {
+  async passSeconds(seconds: number): Promise<string> {
     for (let left = seconds; left > 0; left -= 10) {
       this.resample(0);
       await this.time.pass(Math.min(left, 10) * 1_000);
@@ -107,26 +107,26 @@ const started = (...args: ConstructorParameters<typeof WithDatabaseHosts>) => ne
 describe("the measured location of a host", () => {
   test("gives its zone the best rank, and is ready for a failover", async () => {
     const cluster = await started([{ rttUs: IN_B }, { rttUs: IN_A, tag: "replica" }]);
-    expect(await cluster.pass(0)).toBe("3311");
+    expect(await cluster.passSeconds(0)).toBe("3311");
     expect(cluster.status).toMatchObject({
       warnings: [],
       targets: [{ places: [{ node: "db-0", how: "measured", zone: "b" }] }],
     });
     cluster.databases.forEach((host, i) => (host.tag = i === 1 ? "primary" : "replica"));
-    expect(await cluster.pass(20)).toBe("1133");
+    expect(await cluster.passSeconds(20)).toBe("1133");
   });
 
   test("gives way to a label", async () => {
     const cluster = await started([{ rttUs: IN_B, label: "a" }]);
-    expect([await cluster.pass(0), cluster.list?.hosts.length]).toEqual(["1133", 1]);
+    expect([await cluster.passSeconds(0), cluster.list?.hosts.length]).toEqual(["1133", 1]);
   });
 
   test("lets no zone win by less than 0.2 ms", async () => {
     const cluster = await started([{ rttUs: { a: 480, b: 300 } }]);
-    expect(await cluster.pass(0)).toBe("1111");
+    expect(await cluster.passSeconds(0)).toBe("1111");
     expect(cluster.status.warnings.join()).toContain("No zone is clearly the nearest to db-0");
     cluster.databases[0].rttUs = IN_A;
-    expect(await cluster.pass(90)).toBe("1133");
+    expect(await cluster.passSeconds(90)).toBe("1133");
   });
 
   test("is the smaller of two distant sites in one Nomad datacenter, which is no valid label", async () => {
@@ -136,7 +136,7 @@ describe("the measured location of a host", () => {
     );
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 150 } : { minUs: 20_000, p50Us: 20_000 });
     await cluster.start();
-    expect(await cluster.pass(0)).toBe("33311");
+    expect(await cluster.passSeconds(0)).toBe("33311");
     expect(cluster.status.warnings.join()).toMatch(/Cannot locate db-1.* there\. The clients in dc1 are far apart/);
   });
 
@@ -145,17 +145,17 @@ describe("the measured location of a host", () => {
     const target = cluster.keeper.targetOf("near-pg");
     cluster.databases[0].rttUs = IN_B;
     cluster.sent = 50;
-    expect(await cluster.pass(700)).toBe("1133");
+    expect(await cluster.passSeconds(700)).toBe("1133");
     cluster.sent = 100;
-    expect(await cluster.pass(590)).toBe("1133");
-    expect(await cluster.pass(110)).toBe("3311");
+    expect(await cluster.passSeconds(590)).toBe("1133");
+    expect(await cluster.passSeconds(110)).toBe("3311");
     expect(cluster.keeper.targetOf("near-pg")).toEqual(target);
   });
 
   test("starts afresh with a new node ID", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     cluster.databases[0] = { rttUs: IN_B, id: "rebuilt" };
-    expect(await cluster.pass(110)).toBe("3311");
+    expect(await cluster.passSeconds(110)).toBe("3311");
     expect(cluster.list?.hosts).toHaveLength(1);
   });
 
@@ -165,7 +165,7 @@ describe("the measured location of a host", () => {
     for (const rttUs of [{ a: 420, b: 400 }, { b: 750 }]) {
       cluster.databases[0].rttUs = rttUs;
       await cluster.start(700);
-      expect([await cluster.pass(0), cluster.status.problem]).toEqual(["1133", undefined]);
+      expect([await cluster.passSeconds(0), cluster.status.problem]).toEqual(["1133", undefined]);
     }
     expect(put.mock.calls.filter(([key]) => key.endsWith("target-hosts"))).toEqual([]);
   });
@@ -173,14 +173,14 @@ describe("the measured location of a host", () => {
   test("keeps both nodes of its zone best while busy CPUs delay most of their probes", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 4_000 } : { minUs: 500, p50Us: 4_400 });
-    expect(await cluster.pass(300)).toBe("1133");
+    expect(await cluster.passSeconds(300)).toBe("1133");
   });
 
   test("stays while all sidecars of its site restart", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     for (const lacksSidecar of [true, false]) {
       for (const index of [0, 1]) cluster.change(index, { lacksSidecar });
-      expect(await cluster.pass(200)).toBe("1133");
+      expect(await cluster.passSeconds(200)).toBe("1133");
     }
   });
 
@@ -190,7 +190,7 @@ describe("the measured location of a host", () => {
   ])("asks for no label in the zones %s while the clients of its own are down", async (zones, rttUs, lost) => {
     const cluster = await started([{ rttUs }], labelled(zones));
     for (const index of lost) cluster.change(index, { lacksSidecar: true, isDown: true });
-    await cluster.pass(60);
+    await cluster.passSeconds(60);
     expect(JSON.stringify(cluster.status)).toContain("while the nearest sidecars are down.");
     expect(JSON.stringify(cluster.status)).not.toMatch(/node_meta|Valid zones/);
   });
@@ -198,7 +198,7 @@ describe("the measured location of a host", () => {
   test("passes to the successors of measurers that are gone", async () => {
     const cluster = await started([{ rttUs: IN_A }], labelled("aaaabb"));
     for (const index of [0, 1]) cluster.change(index, { lacksSidecar: true });
-    await cluster.pass(40);
+    await cluster.passSeconds(40);
     expect(cluster.list?.hosts[0]?.location).toMatchObject({ near: ["node-3", "node-4"], isClear: true });
   });
 
@@ -231,12 +231,12 @@ describe("the first `policy put`", () => {
     const monoMs = () => cluster.time.monoMs();
     // The measurers take longer than the command waits for a problem to end.
     const sleep = async (ms: number) =>
-      void (await (monoMs() < 100_000 ? cluster.time.pass(ms) : cluster.pass(ms / 1_000)));
+      void (await (monoMs() < 100_000 ? cluster.time.pass(ms) : cluster.passSeconds(ms / 1_000)));
     await awaitRanks(
       { stored: { eligibility }, clock: { monoMs, sleep }, onProgress: () => {} },
       { name: "near-pg", hash: cluster.status.hash! },
     );
-    return cluster.pass(0);
+    return cluster.passSeconds(0);
   }
 
   test("waits for the location", async () => expect(await put({ rttUs: IN_B })).toBe("3311"));
@@ -262,7 +262,7 @@ describe("the list of hosts", () => {
     const cluster = await started([{ rttUs: IN_A }], labelled("aaabb"));
     for (const isLossy of [true, false]) {
       cluster.change(0, { isLossy });
-      await cluster.pass(30);
+      await cluster.passSeconds(30);
       expect(cluster.list?.measurers).toEqual(["node-2", "node-3", "node-4", "node-5"]);
     }
   });
@@ -270,7 +270,7 @@ describe("the list of hosts", () => {
   test("prefers the primary, and counts the replicas that it leaves out", async () => {
     const replica = { rttUs: IN_A, tag: "replica" };
     const cluster = await started([replica, ...Array.from({ length: 9 }, () => replica), { rttUs: IN_B }]);
-    expect([await cluster.pass(0), cluster.status.warnings]).toEqual([
+    expect([await cluster.passSeconds(0), cluster.status.warnings]).toEqual([
       "3311",
       [expect.stringContaining("does not monitor 3 of them.")],
     ]);
@@ -279,9 +279,9 @@ describe("the list of hosts", () => {
   test("is deleted ten minutes after the last instance", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     cluster.databases.pop();
-    await cluster.pass(60);
+    await cluster.passSeconds(60);
     expect(cluster.list?.hosts).toMatchObject([{ isPaused: true, location: { isClear: true } }]);
-    await cluster.pass(600);
+    await cluster.passSeconds(600);
     expect(cluster.list).toBeUndefined();
   });
 
@@ -310,7 +310,7 @@ describe("the list of hosts", () => {
       const round = await keeper.beginRound("dc1", view, new AbortController().signal);
       await round.measure(new Map([["pg", [{ node: "db-0", unusable }]]]));
       await round.store();
-      await cluster.pass(10);
+      await cluster.passSeconds(10);
     }
     expect(await read()).toEqual(faults);
     // The host's return shows even if no leader updates the list.

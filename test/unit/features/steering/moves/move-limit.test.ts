@@ -49,17 +49,18 @@ describe("RankFollower with many jobs", () => {
     const model = new EligibilityModel(3);
     Object.assign(model, { ranks: [1, 1, 3], target: { id: "second", isFollowedQuickly: true } });
     const group = { Affinities: rankAffinities("near") };
-    for (let i = 0; i < jobs; i++) model.addJob(`job${i}`, [1, 2, 3], { hasMeta: false, followsRanks: true, group });
+    for (let i = 0; i < jobs; i++)
+      model.addJobOnNodes(`job${i}`, [1, 2, 3], { hasMeta: false, followsRanks: true, group });
     model.startFollowingLeader();
     const open = async () => (await model.ledger()).replacing ?? [];
     /** Ends some of the open moves, and returns how many are open when the leader has filled the free places. */
     const openAfter = async (count: number, end: (jobId: string) => void) => {
       for (const { jobId } of (await open()).slice(0, count)) end(jobId);
-      await model.pass(45);
+      await model.passSeconds(45);
       return (await open()).length;
     };
     const serve = (jobId: string) => void (model.jobs.get(jobId)!.allocations.at(-1)!.isHealthy = true);
-    await model.pass(110);
+    await model.passSeconds(110);
     return { model, open, openAfter, serve };
   }
 
@@ -75,7 +76,7 @@ describe("RankFollower with many jobs", () => {
     expect(await openAfter(4, serve)).toBe(8);
     model.startFollowingLeader();
     await openAfter(2, serve);
-    await model.pass(70);
+    await model.passSeconds(70);
     expect(await open()).toHaveLength(7);
   });
 
@@ -90,7 +91,7 @@ describe("RankFollower with many jobs", () => {
     model.pause.isPaused = true;
     expect(await openAfter(8, serve)).toBe(0);
     model.pause.isPaused = false;
-    await model.pass(70);
+    await model.passSeconds(70);
     expect(await open()).toHaveLength(5);
   });
 });

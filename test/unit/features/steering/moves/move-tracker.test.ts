@@ -10,27 +10,27 @@ const services = (Provider = "consul") => [{ Provider, Checks: [{ Name: "ready",
 
 /** Stops the first allocation on node 3. Nomad calls its replacement on node 1 healthy, although that is not ready. */
 async function afterFirstStop({
-  on = [3, 3, 3, 3, 3, 3],
+  onNodes = [3, 3, 3, 3, 3, 3],
   group = {} as object,
   isStandby = false,
   isEvacuated = false,
 }) {
   const model = new EligibilityModel(4);
   model.ranks = [1, 1, 3, 1];
-  const job = model.addJob("api", on, {
+  const job = model.addJobOnNodes("api", onNodes, {
     followsRanks: !isEvacuated,
     group: { Affinities: rankAffinities("near"), Meta: { ibrl_min_healthy: "0" }, Services: services(), ...group },
   });
   job.allocations.forEach((one, i) => (one.checks = isStandby && i === 0 ? DOWN : UP));
-  if (isEvacuated) model.set(3, "bad");
+  if (isEvacuated) model.setNode(3, "bad");
   const startLeader = () => model.startFollowingLeader("on", 60_000);
   startLeader();
-  const stops = () => job.allocations.length - on.length;
-  for (let seconds = 0; stops() === 0 && seconds < 300; seconds++) await model.pass(1);
-  const replacement = Object.assign(job.allocations[on.length]!, { isHealthy: true });
+  const stops = () => job.allocations.length - onNodes.length;
+  for (let seconds = 0; stops() === 0 && seconds < 300; seconds++) await model.passSeconds(1);
+  const replacement = Object.assign(job.allocations[onNodes.length]!, { isHealthy: true });
   replacement.checks = DOWN;
   const stateAfter = async (seconds: number) => {
-    await model.pass(seconds);
+    await model.passSeconds(seconds);
     const { move, replacing, lastFailure } = await model.ledger();
     if (lastFailure !== undefined) return "failed";
     return (move ?? replacing) === undefined ? "succeeded" : "open";
@@ -42,8 +42,8 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
   test.each([
     { title: "in Consul's registry" },
     { title: "in Nomad's registry", group: { Services: services("nomad") } },
-    { title: "in a group of one", on: [3] },
-    { title: "off a bad node", on: [3, 3, 2, 4], isEvacuated: true },
+    { title: "in a group of one", onNodes: [3] },
+    { title: "off a bad node", onNodes: [3, 3, 2, 4], isEvacuated: true },
   ])("makes one stop $title, and the next leader records a failure", async (options) => {
     const { stops, startLeader, stateAfter } = await afterFirstStop(options);
     startLeader();
@@ -62,7 +62,7 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
     );
     expect(stops()).toBe(1);
     model.warningNodes.clear();
-    await model.pass(60);
+    await model.passSeconds(60);
     expect(stops()).toBe(2);
   });
 
@@ -75,12 +75,12 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
   });
 
   test("a standby replaces a standby", async () => {
-    const { stateAfter } = await afterFirstStop({ on: [3, 2], isStandby: true });
+    const { stateAfter } = await afterFirstStop({ onNodes: [3, 2], isStandby: true });
     expect(await stateAfter(400)).toBe("succeeded");
   });
 
   test("a later version of the job need not have the service", async () => {
-    const { job, replacement, stateAfter } = await afterFirstStop({ on: [3] });
+    const { job, replacement, stateAfter } = await afterFirstStop({ onNodes: [3] });
     Object.assign(job, { version: 1, group: { ...job.group, Services: null } });
     replacement.jobVersion = 1;
     expect(await stateAfter(30)).toBe("succeeded");

@@ -14,15 +14,15 @@ const events = (...texts: string[]) =>
   texts.map((text) => text.split("/")).map(([Type, DisplayMessage], i) => ({ Type, DisplayMessage, Time: i + 1 }));
 
 /** The allocations on node 3 should leave it, for its rank or because it is bad. */
-function cluster({ motive = "rank", on = [1, 2, 3], group = {} as object }) {
+function cluster({ motive = "rank", onNodes = [1, 2, 3], group = {} as object }) {
   const model = new EligibilityModel(4);
   model.ranks = [1, 1, 3, 1];
-  const job = model.addJob("api", on, {
+  const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: motive === "bad node",
     followsRanks: motive === "rank",
     group: { Affinities: rankAffinities("near"), Tasks: [MAIN], ...checked("consul"), ...group },
   });
-  if (motive === "bad node") model.set(3, "bad");
+  if (motive === "bad node") model.setNode(3, "bad");
   model.startFollowingLeader(motive === "bad node" ? "on" : "off", 120_000);
   const stops = () => model.calls.filter((call) => call.startsWith("stop"));
   return { model, job, stops };
@@ -38,10 +38,10 @@ interface Case {
 describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive) => {
   async function play({ group = {}, sibling, fault }: Case) {
     const { model, job, stops } = cluster({ motive, group });
-    await model.pass(110);
+    await model.passSeconds(110);
     Object.assign(job.allocations[0]!, sibling);
     fault?.(model);
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(model.errors).toEqual([]);
     return stops();
   }
@@ -141,10 +141,10 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     const { model, stops } = cluster({ motive });
     const resumed = { ...model.pause };
     Object.assign(model.pause, pause);
-    await model.pass(300);
+    await model.passSeconds(300);
     expect(stops()).toEqual([]);
     Object.assign(model.pause, resumed);
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(stops()).toEqual(["stop api-2"]);
   });
 
@@ -158,10 +158,10 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
   ])("waits while the job's deployment is %s, until it is %s", async (active, ended) => {
     const { model, job, stops } = cluster({ motive });
     job.deployment = active;
-    await model.pass(300);
+    await model.passSeconds(300);
     expect(stops()).toEqual([]);
     job.deployment = ended;
-    await model.pass(60);
+    await model.passSeconds(60);
     expect(stops()).toEqual(["stop api-2"]);
   });
 
@@ -188,10 +188,10 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     const { model, stops } = cluster({ motive });
     const put = model.kv.kvPut.bind(model.kv);
     model.kv.kvPut = (...args) => model.time.sleep(6_000).then(() => put(...args));
-    await model.pass(400);
+    await model.passSeconds(400);
     expect(stops()).toEqual([]);
     model.kv.kvPut = put;
-    await model.pass(100);
+    await model.passSeconds(100);
     expect(stops()).toEqual(["stop api-2"]);
   });
 
@@ -217,36 +217,42 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
       motive,
       group: { Update: { MinHealthyTime: minHealthySeconds * 1e9 }, ...group },
     });
-    await model.pass(110);
+    await model.passSeconds(110);
     const StartedAt = new Date(model.time.nowMs()).toISOString();
     Object.assign(job.allocations[1]!, tasks({ main: { ...RUNNING, Restarts: restarts, StartedAt } }));
-    await model.pass(seconds - 1);
+    await model.passSeconds(seconds - 1);
     expect(stops()).toEqual([]);
-    await model.pass(40);
+    await model.passSeconds(40);
     expect(stops()).toEqual(["stop api-2"]);
   });
 });
 
 describe("StopGuard with failing allocations that should move", () => {
   test.each([
-    { title: "moves a lone failing one first", on: [3, 3, 3], failing: [1], isFaulty: false, stopped: ["stop api-1"] },
-    { title: "spares the only one that serves", on: [3, 3, 3], failing: [1, 2], isFaulty: false, stopped: [] },
+    {
+      title: "moves a lone failing one first",
+      onNodes: [3, 3, 3],
+      failing: [1],
+      isFaulty: false,
+      stopped: ["stop api-1"],
+    },
+    { title: "spares the only one that serves", onNodes: [3, 3, 3], failing: [1, 2], isFaulty: false, stopped: [] },
     {
       title: "moves one of two off a faulty node",
-      on: [3, 3, 3],
+      onNodes: [3, 3, 3],
       failing: [1, 2],
       isFaulty: true,
       stopped: ["stop api-1"],
     },
-    { title: "waits for one on another node", on: [1, 2, 3], failing: [1, 2], isFaulty: true, stopped: [] },
-  ])("$title", async ({ on, failing, isFaulty, stopped }) => {
-    const { model, job, stops } = cluster({ on });
+    { title: "waits for one on another node", onNodes: [1, 2, 3], failing: [1, 2], isFaulty: true, stopped: [] },
+  ])("$title", async ({ onNodes, failing, isFaulty, stopped }) => {
+    const { model, job, stops } = cluster({ onNodes });
     for (const index of failing) job.allocations[index]!.checks = { http: "critical" };
     if (isFaulty) {
       model.ranks = [1, 1, 6, 1];
-      model.set(3, "bad");
+      model.setNode(3, "bad");
     }
-    await model.pass(200);
+    await model.passSeconds(200);
     expect(stops()).toEqual(stopped);
   });
 });
@@ -261,7 +267,7 @@ describe("StopGuard and what callers get", () => {
   const meshStandby = proxied({ "Connect Sidecar Aliasing web": "critical" }, DOWN);
 
   async function outcome({ model, stops }: ReturnType<typeof cluster>) {
-    await model.pass(200);
+    await model.passSeconds(200);
     expect(model.errors).toEqual([]);
     return stops().length > 0 ? "moves" : (await model.stayCodes()).join();
   }
@@ -318,7 +324,7 @@ describe("StopGuard and what callers get", () => {
   });
 
   test("a hidden instance stays unless all of its siblings pass", async () => {
-    const made = cluster({ on: [1, 1, 2, 3] });
+    const made = cluster({ onNodes: [1, 1, 2, 3] });
     made.model.warningNodes.add("node-2");
     made.job.allocations[3]!.services = {};
     expect(await outcome(made)).toBe("health-unknown");
@@ -330,8 +336,8 @@ describe("StopGuard and what callers get", () => {
   ])(
     "an ibrl_min_healthy of %s, with one of five allocations on an unresponsive node: %s",
     async (minimum, expected) => {
-      const made = cluster({ on: [1, 1, 2, 4, 3], group: { Meta: { ibrl_min_healthy: minimum } } });
-      made.model.set(4, "unresponsive");
+      const made = cluster({ onNodes: [1, 1, 2, 4, 3], group: { Meta: { ibrl_min_healthy: minimum } } });
+      made.model.setNode(4, "unresponsive");
       expect(await outcome(made)).toBe(expected);
     },
   );
@@ -343,12 +349,12 @@ describe("StopGuard and what callers get", () => {
     const { model, job, stops } = cluster({ group: { Meta: { ibrl_cross_datacenters: value } } });
     job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
     model.client(3).datacenter = "dc2";
-    await model.pass(200);
+    await model.passSeconds(200);
     expect(stops()).toEqual(expected);
   });
 
   test("allocations leave a node whose warning they share", async () => {
-    const made = cluster({ on: [3, 3, 3] });
+    const made = cluster({ onNodes: [3, 3, 3] });
     made.model.warningNodes.add("node-3");
     expect(await outcome(made)).toBe("moves");
   });
@@ -374,7 +380,7 @@ describe("StopGuard and what callers get", () => {
     const made = cluster({ group: { ReschedulePolicy } });
     if (isFaulty) {
       made.model.ranks = [1, 1, 6, 1];
-      made.model.set(3, "bad");
+      made.model.setNode(3, "bad");
     }
     expect(await outcome(made)).toBe(expected);
   });
@@ -385,11 +391,11 @@ describe("MoveTracker with a replacement that restarts", () => {
 
   async function restart(State: string, history: string[], more: Partial<ModelAllocation> = {}) {
     const { model, job } = cluster({});
-    await model.pass(160);
+    await model.passSeconds(160);
     const Events = events("Started", ...history, ...(State === "running" ? ["Started"] : []));
     const StartedAt = new Date(model.time.nowMs()).toISOString();
     Object.assign(job.allocations[3]!, tasks({ main: { State, Restarts: 1, StartedAt, Events } }), more);
-    await model.pass(30);
+    await model.passSeconds(30);
     return model;
   }
 
@@ -410,7 +416,7 @@ describe("MoveTracker with a replacement that restarts", () => {
 
   test("the deadline still applies", async () => {
     const model = await restart("pending", [TEMPLATE, ...CRASH]);
-    await model.pass(300);
+    await model.passSeconds(300);
     expect((await model.ledger()).lastFailure).toBeDefined();
   });
 

@@ -43,7 +43,7 @@ interface World {
 
 function cluster() {
   const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(3)];
-  const job = model.addJob("api", [1, 2, 3], { group: { Affinities: rankAffinities("near"), Services: [{}] } });
+  const job = model.addJobOnNodes("api", [1, 2, 3], { group: { Affinities: rankAffinities("near"), Services: [{}] } });
   const unreachable = () => Promise.reject(new NomadError("unreachable", "job", "cannot reach Nomad"));
   /** Lets a new leader work for this long, and returns the notices that are due then. */
   const lead = async (

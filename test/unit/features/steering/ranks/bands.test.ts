@@ -5,7 +5,7 @@ import { RANK } from "../../../../../src/features/steering/ranks/rank.js";
 const TOLERANCE = 10;
 
 /** A number stands for a good node with that score. */
-function ranksOf(nodes: readonly (number | Partial<Contender>)[]): number[] {
+function ranksOfScores(nodes: readonly (number | Partial<Contender>)[]): number[] {
   const contenders = nodes.map((node, i): Contender => {
     const given = typeof node === "number" ? { scorePpm: node } : node;
     return { id: String(i), state: "good", scorePpm: 100, isSchedulable: true, rank: undefined, ...given };
@@ -56,18 +56,18 @@ describe("rankByBands", () => {
       expected: [1, 2],
     },
   ])("$title", ({ nodes, expected }) => {
-    expect(ranksOf(nodes)).toEqual(expected);
+    expect(ranksOfScores(nodes)).toEqual(expected);
   });
 
   test("prefers 5 % of 300 nodes although only two score well, so that Nomad's sample has some", () => {
-    const ranks = ranksOf(Array.from({ length: 300 }, (_, i) => (i < 2 ? 100_000 : 0) - i * 4 * TOLERANCE));
+    const ranks = ranksOfScores(Array.from({ length: 300 }, (_, i) => (i < 2 ? 100_000 : 0) - i * 4 * TOLERANCE));
     expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
   });
 
   test("ties equal nodes and keeps clearly worse ones out of the best band, whatever their past", () => {
     const node = fc.record({ scorePpm: fc.nat(60), rank: fc.constantFrom(undefined, ...Object.values(RANK)) });
     const property = fc.property(fc.array(node, { minLength: 1 }), (nodes) => {
-      const ranked = ranksOf(nodes).map((rank, i) => ({ rank, score: nodes[i]?.scorePpm ?? NaN }));
+      const ranked = ranksOfScores(nodes).map((rank, i) => ({ rank, score: nodes[i]?.scorePpm ?? NaN }));
       for (const a of ranked)
         for (const b of ranked) {
           if (a.score >= b.score) expect(a.rank).toBeLessThanOrEqual(b.rank);

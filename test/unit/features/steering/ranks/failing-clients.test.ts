@@ -31,8 +31,11 @@ async function rankedCluster() {
   const keeper = cluster.lead(POLICY);
   await cluster.time.pass(60_000);
   expect(cluster.ranks(POLICY)).toBe("1133");
-  const ranksAfter = async (seconds: number) => (await cluster.time.pass(seconds * 1_000), cluster.ranks(POLICY));
-  return { cluster, keeper, ranksAfter };
+  const ranksAfterSeconds = async (seconds: number) => (
+    await cluster.time.pass(seconds * 1_000),
+    cluster.ranks(POLICY)
+  );
+  return { cluster, keeper, ranksAfterSeconds };
 }
 
 describe("FailingClients", () => {
@@ -56,26 +59,26 @@ describe("FailingClients", () => {
     { title: "a job whose image has gone", failures: failed("api", [1, 2, 1, 2]), ranks: "1133" },
     { title: "failed controllers", failures: failed("hypercore-ibrl-controller", [2, 2]), ranks: "1133" },
   ])("gives the ranks $ranks after $title", async ({ failures, ranks }) => {
-    const { cluster, ranksAfter } = await rankedCluster();
+    const { cluster, ranksAfterSeconds } = await rankedCluster();
     cluster.allocations = [...["api", "shop", "hypercore-ibrl-controller"].map((job) => healthy(job, 4)), ...failures];
-    expect(await ranksAfter(45)).toBe(ranks);
+    expect(await ranksAfterSeconds(45)).toBe(ranks);
   });
 
   test("ends a new client's loan for good", async () => {
-    const { cluster, ranksAfter } = await rankedCluster();
+    const { cluster, ranksAfterSeconds } = await rankedCluster();
     cluster.join({});
-    expect(await ranksAfter(20)).toBe("11331");
+    expect(await ranksAfterSeconds(20)).toBe("11331");
     cluster.allocations = [healthy("api", 1), ...failed("api", [5, 5])];
-    expect(await ranksAfter(45)).toBe("11335");
+    expect(await ranksAfterSeconds(45)).toBe("11335");
     cluster.allocations = [];
     cluster.lead(POLICY);
-    expect([await ranksAfter(90), cluster.loans()]).toEqual(["11335", []]);
+    expect([await ranksAfterSeconds(90), cluster.loans()]).toEqual(["11335", []]);
   });
 
   test("names the client and the job, and lifts the mark after an hour", async () => {
-    const { cluster, keeper, ranksAfter } = await rankedCluster();
+    const { cluster, keeper, ranksAfterSeconds } = await rankedCluster();
     cluster.allocations = [healthy("api", 3), ...failed("api", [2, 2])];
-    await ranksAfter(45);
+    await ranksAfterSeconds(45);
     expect(keeper.status()).toMatchObject([
       {
         failingClients: [{ id: "node-2", jobId: "api" }],
@@ -83,22 +86,22 @@ describe("FailingClients", () => {
       },
     ]);
     cluster.allocations = [];
-    expect(await ranksAfter(3_500)).toBe("1522");
-    expect(await ranksAfter(150)).toBe("1133");
+    expect(await ranksAfterSeconds(3_500)).toBe("1522");
+    expect(await ranksAfterSeconds(150)).toBe("1133");
   }, 60_000);
 
   test("lifts the mark if the job fails on the next client too", async () => {
-    const { cluster, ranksAfter } = await rankedCluster();
+    const { cluster, ranksAfterSeconds } = await rankedCluster();
     cluster.allocations = [healthy("api", 1), ...failed("api", [2, 2])];
-    expect(await ranksAfter(45)).toBe("1522");
+    expect(await ranksAfterSeconds(45)).toBe("1522");
     cluster.allocations.push(...failed("api", [3]));
-    expect(await ranksAfter(45)).toBe("1133");
+    expect(await ranksAfterSeconds(45)).toBe("1133");
   });
 
   test("spares the last good client", async () => {
-    const { cluster, ranksAfter } = await rankedCluster();
+    const { cluster, ranksAfterSeconds } = await rankedCluster();
     for (const index of [0, 2, 3]) cluster.change(index, { isDrained: true });
     cluster.allocations = [healthy("api", 3), ...failed("api", [2, 2])];
-    expect((await ranksAfter(45))[1]).toBe("1");
+    expect((await ranksAfterSeconds(45))[1]).toBe("1");
   });
 });

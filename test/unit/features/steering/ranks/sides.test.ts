@@ -18,12 +18,12 @@ async function ranked(hosts: readonly HostSpec[] = [A, A, B, B], rttOf?: RankedC
   cluster.rttOf = rttOf;
   cluster.change(0, { runsDatabase: true });
   const keeper = cluster.lead(NEAR, COST);
-  const after = async (ms: number) => {
+  const ranksAndSidesAfterMs = async (ms: number) => {
     await cluster.time.pass(ms);
     return `${cluster.ranks(NEAR)} ${cluster.sides(NEAR)}`;
   };
-  await after(SETTLE_MS);
-  return { cluster, keeper, after };
+  await ranksAndSidesAfterMs(SETTLE_MS);
+  return { cluster, keeper, ranksAndSidesAfterMs };
 }
 
 const confirmed = (keeper: RankKeeper) =>
@@ -34,32 +34,32 @@ const confirmed = (keeper: RankKeeper) =>
 
 describe("a client's side", () => {
   test("comes in the write of its rank, and only with a good rank by a policy with a target", async () => {
-    const { cluster, keeper, after } = await ranked([A, A, B, B, { ...B, lacksSidecar: true }]);
-    expect(await after(0)).toBe("11335 nnff-");
+    const { cluster, keeper, ranksAndSidesAfterMs } = await ranked([A, A, B, B, { ...B, lacksSidecar: true }]);
+    expect(await ranksAndSidesAfterMs(0)).toBe("11335 nnff-");
     expect([cluster.sides(COST), cluster.writes, confirmed(keeper)]).toEqual(["-----", 5, "nnff-"]);
     cluster.change(3, { isLossy: true });
-    expect(await after(SETTLE_MS)).toMatch(/^113[69]5 nnf--$/);
+    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toMatch(/^113[69]5 nnf--$/);
   });
 
   test("exists if only a rule names the target, and is removed when the policy loses that rule", async () => {
-    const { cluster, after } = await ranked();
+    const { cluster, ranksAndSidesAfterMs } = await ranked();
     const scoring = { price_weight: 1 };
     await cluster.store("limit", { rules: { links: [{ service: "db", max_latency_ms: 50 }] }, scoring });
     cluster.lead("limit");
-    await after(SETTLE_MS);
+    await ranksAndSidesAfterMs(SETTLE_MS);
     expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "nnff"]);
     await cluster.store("limit", { scoring });
-    await after(SETTLE_MS);
+    await ranksAndSidesAfterMs(SETTLE_MS);
     expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "----"]);
   });
 
   test("counts for the status, which says whether the clients show both", async () => {
-    const { cluster, keeper, after } = await ranked([A, A, A, B]);
+    const { cluster, keeper, ranksAndSidesAfterMs } = await ranked([A, A, A, B]);
     const reported = () =>
       [NEAR, COST].map((name) => keeper.status().find(({ policy }) => policy === name)?.hasBothSides);
     expect(reported()).toEqual([true, false]);
     cluster.change(3, A);
-    await after(2 * SETTLE_MS);
+    await ranksAndSidesAfterMs(2 * SETTLE_MS);
     expect(reported()).toEqual([false, false]);
   });
 
@@ -68,60 +68,64 @@ describe("a client's side", () => {
   });
 
   test("is near for a slow client in a single zone, so that a spread sends nothing there", async () => {
-    const { after } = await ranked([A, A, A, { zone: "slow", label: "a" }]);
-    expect(await after(0)).toBe("1113 nnnn");
+    const { ranksAndSidesAfterMs } = await ranked([A, A, A, { zone: "slow", label: "a" }]);
+    expect(await ranksAndSidesAfterMs(0)).toBe("1113 nnnn");
   });
 
   test("is held although the rank stays, also by a new leader", async () => {
-    const { cluster, after } = await ranked([A, A, B, B], CLOSE);
+    const { cluster, ranksAndSidesAfterMs } = await ranked([A, A, B, B], CLOSE);
     cluster.change(1, B);
     const keeper = cluster.lead(NEAR, COST);
-    expect([await after(50_000), confirmed(keeper)]).toEqual(["1111 nnff", "n-ff"]);
-    expect([await after(40_000), confirmed(keeper), cluster.writes]).toEqual(["1111 nfff", "nfff", 5]);
+    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual(["1111 nnff", "n-ff"]);
+    expect([await ranksAndSidesAfterMs(40_000), confirmed(keeper), cluster.writes]).toEqual(["1111 nfff", "nfff", 5]);
   });
 
   test("stays while the sidecar restarts, but is no reason for a move then", async () => {
-    const { cluster, keeper, after } = await ranked();
+    const { cluster, keeper, ranksAndSidesAfterMs } = await ranked();
     cluster.change(3, { lacksSidecar: true });
-    expect([await after(50_000), confirmed(keeper)]).toEqual(["1133 nnff", "nnf-"]);
+    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual(["1133 nnff", "nnf-"]);
     cluster.change(3, { lacksSidecar: false });
-    expect([await after(SETTLE_MS), cluster.writes]).toEqual(["1133 nnff", 4]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), cluster.writes]).toEqual(["1133 nnff", 4]);
   });
 
   test("is frozen while the target is missing, and changes at once after the failover", async () => {
-    const { cluster, keeper, after } = await ranked([A, A, B, B, B], CLOSE);
+    const { cluster, keeper, ranksAndSidesAfterMs } = await ranked([A, A, B, B, B], CLOSE);
     cluster.change(0, { runsDatabase: false });
     cluster.change(4, { isLossy: true });
     cluster.join(B);
-    expect([await after(SETTLE_MS), confirmed(keeper)]).toEqual(["111161 nnff-f", "------"]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual(["111161 nnff-f", "------"]);
     cluster.change(2, { runsDatabase: true });
-    expect(await after(ROUND_MS)).toBe("111161 ffnn-n");
+    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("111161 ffnn-n");
   });
 
   test("is lent with the rank, also without a lender, but is no reason for a move", async () => {
-    const { cluster, keeper, after } = await ranked();
+    const { cluster, keeper, ranksAndSidesAfterMs } = await ranked();
     for (const host of [A, B, C, {}]) cluster.join(host);
-    expect([await after(SETTLE_MS), confirmed(keeper)]).toEqual(["11331331 nnffnffn", "nnff----"]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual(["11331331 nnffnffn", "nnff----"]);
     expect(cluster.sides(COST)).toBe("--------");
   });
 
   test("waits for a system job's failed update if it is the first after an upgrade", async () => {
-    const { cluster, after } = await ranked();
+    const { cluster, ranksAndSidesAfterMs } = await ranked();
     for (const [index, { meta }] of cluster.hosts.entries()) {
       meta.delete(sideKey(NEAR));
       cluster.change(index, {});
     }
     cluster.failedUpdates = [{ namespace: "ops", jobId: "logs", pool: "default", datacenters: ["*"] }];
     cluster.lead(NEAR, COST);
-    expect(await after(SETTLE_MS)).toBe("1133 ----");
+    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toBe("1133 ----");
     cluster.failedUpdates = [];
-    expect(await after(ROUND_MS)).toBe("1133 nnff");
+    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("1133 nnff");
   });
 
   test("is removed with its policy, or later if an earlier release has left it behind", async () => {
-    const { cluster, after } = await ranked();
+    const { cluster, ranksAndSidesAfterMs } = await ranked();
     cluster.hosts[1]?.meta.set(sideKey("gone"), "far");
     cluster.lead(COST);
-    expect([await after(SETTLE_MS), cluster.sides("gone"), cluster.writes]).toEqual(["---- ----", "----", 8]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), cluster.sides("gone"), cluster.writes]).toEqual([
+      "---- ----",
+      "----",
+      8,
+    ]);
   });
 });

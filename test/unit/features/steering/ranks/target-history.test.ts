@@ -25,54 +25,54 @@ async function ranked(target: ServiceFields = PRIMARY) {
   };
   const store = (near: ServiceFields) =>
     cluster.store(NAME, JSON.parse(Buffer.from(nearPolicy(NAME, near)).toString()) as object);
-  const ranksAfter = async (seconds: number) => {
+  const ranksAfterSeconds = async (seconds: number) => {
     await cluster.time.pass(seconds * 1000);
     return cluster.ranks(NAME);
   };
   failOver(0);
   await store(target);
   const keeper = cluster.lead("near-*");
-  expect(await ranksAfter(90)).toBe("113333");
+  expect(await ranksAfterSeconds(90)).toBe("113333");
   const countWrites = () => cluster.kv.writes.filter(({ set }) => set.includes(KEY)).length;
-  return { cluster, keeper, failOver, store, ranksAfter, countWrites };
+  return { cluster, keeper, failOver, store, ranksAfterSeconds, countWrites };
 }
 
 describe("TargetHistory", () => {
   test("lets a new leader skip the hold-down for a failover that no leader has seen", async () => {
-    const { cluster, failOver, ranksAfter } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds } = await ranked();
     failOver(1);
     const next = cluster.lead("near-*");
-    expect(await ranksAfter(20)).toBe("331133");
+    expect(await ranksAfterSeconds(20)).toBe("331133");
     expect(next.targetOf(NAME)?.isFollowedQuickly).toBe(true);
   });
 
   test("tells a new leader of the last failover, and is written only when the target moves", async () => {
-    const { cluster, keeper, failOver, ranksAfter, countWrites } = await ranked();
+    const { cluster, keeper, failOver, ranksAfterSeconds, countWrites } = await ranked();
     failOver(2);
-    await ranksAfter(60);
+    await ranksAfterSeconds(60);
     const before = keeper.targetOf(NAME);
     const next = cluster.lead("near-*");
-    await ranksAfter(60);
+    await ranksAfterSeconds(60);
     expect([next.targetOf(NAME), countWrites()]).toEqual([{ id: before?.id, isFollowedQuickly: true }, 2]);
   });
 
   test("counts the failovers under all leaders towards flapping", async () => {
-    const { cluster, failOver, ranksAfter } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds } = await ranked();
     const isFlapping = [];
     for (const zone of [1, 2, 0]) {
       failOver(zone);
       const next = cluster.lead("near-*");
-      await ranksAfter(60);
+      await ranksAfterSeconds(60);
       isFlapping.push(next.targetOf(NAME)?.flapsUntilMs !== undefined);
     }
     expect(isFlapping).toEqual([false, false, true]);
   });
 
   test("takes another selector for no failover", async () => {
-    const { cluster, store, ranksAfter } = await ranked();
+    const { cluster, store, ranksAfterSeconds } = await ranked();
     await store({ service: "postgres", tag: "replica" });
     const next = cluster.lead("near-*");
-    expect(await ranksAfter(20)).toBe("113333");
+    expect(await ranksAfterSeconds(20)).toBe("113333");
     expect(next.targetOf(NAME)?.isFollowedQuickly).toBe(false);
   });
 
@@ -88,71 +88,71 @@ describe("TargetHistory", () => {
       },
     ],
   ])("changes the ranks after the hold-down if the value %s", async (_, damage) => {
-    const { cluster, failOver, ranksAfter } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds } = await ranked();
     await damage(cluster.kv);
     failOver(1);
     cluster.lead("near-*");
-    expect([await ranksAfter(20), await ranksAfter(70)]).toEqual(["113333", "331133"]);
+    expect([await ranksAfterSeconds(20), await ranksAfterSeconds(70)]).toEqual(["113333", "331133"]);
   });
 
   test("repeats a failed read, and does not overwrite the value meanwhile", async () => {
-    const { cluster, failOver, ranksAfter } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds } = await ranked();
     const get = cluster.kv.kvGet.bind(cluster.kv);
     cluster.kv.kvGet = (key) => (key === KEY ? Promise.reject(NO_LEADER) : get(key));
     failOver(1);
     cluster.lead("near-*");
-    await ranksAfter(15);
+    await ranksAfterSeconds(15);
     cluster.kv.kvGet = get;
-    expect(await ranksAfter(20)).toBe("331133");
+    expect(await ranksAfterSeconds(20)).toBe("331133");
   });
 
   test.each([
     ["fails", 0],
     ["hangs", 100_000],
   ])("delays no rank if a write %s, and repeats the write", async (_, hangsMs) => {
-    const { cluster, failOver, ranksAfter, countWrites } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds, countWrites } = await ranked();
     const put = cluster.kv.kvPut.bind(cluster.kv);
     cluster.kv.kvPut = async () => {
       await cluster.time.sleep(hangsMs);
       throw NO_LEADER;
     };
     failOver(1);
-    expect(await ranksAfter(20)).toBe("331133");
+    expect(await ranksAfterSeconds(20)).toBe("331133");
     failOver(2);
-    expect([await ranksAfter(20), countWrites()]).toEqual(["333311", 1]);
+    expect([await ranksAfterSeconds(20), countWrites()]).toEqual(["333311", 1]);
     cluster.kv.kvPut = put;
-    await ranksAfter(100);
+    await ranksAfterSeconds(100);
     expect(countWrites()).toBe(2);
   });
 
   test("is not written without the lock, and is deleted with the last policy", async () => {
-    const { cluster, failOver, ranksAfter, countWrites } = await ranked();
+    const { cluster, failOver, ranksAfterSeconds, countWrites } = await ranked();
     cluster.holdsLock = false;
     failOver(1);
-    await ranksAfter(30);
+    await ranksAfterSeconds(30);
     expect(countWrites()).toBe(1);
     cluster.holdsLock = true;
     await cluster.kv.kvDelete(policyNameKey(NAME));
-    await ranksAfter(30);
+    await ranksAfterSeconds(30);
     expect(cluster.kv.entries.has(KEY)).toBe(false);
   });
 
   test("keeps a new leader from taking one stale DNS answer for a failover", async () => {
-    const { cluster, failOver, ranksAfter } = await ranked(DNS_NAME);
+    const { cluster, failOver, ranksAfterSeconds } = await ranked(DNS_NAME);
     const writes = cluster.writes;
     failOver(1);
     const next = cluster.lead("near-*");
-    await ranksAfter(15);
+    await ranksAfterSeconds(15);
     expect(next.status()[0]?.targets?.[0]?.places).toMatchObject([{ zone: "a", address: "10.0.1.9" }]);
     failOver(0);
-    await ranksAfter(90);
+    await ranksAfterSeconds(90);
     expect([cluster.writes, next.targetOf(NAME)?.isFollowedQuickly]).toEqual([writes, false]);
   });
 
   test("lets a new leader follow a DNS name as soon as its answers have settled", async () => {
-    const { cluster, failOver, ranksAfter } = await ranked(DNS_NAME);
+    const { cluster, failOver, ranksAfterSeconds } = await ranked(DNS_NAME);
     failOver(1);
     cluster.lead("near-*");
-    expect(await ranksAfter(50)).toBe("331133");
+    expect(await ranksAfterSeconds(50)).toBe("331133");
   });
 });

@@ -11,41 +11,41 @@ async function changedDuring(update: Partial<FailedUpdate> = {}) {
   );
   cluster.failedUpdates = [{ namespace: "ops", jobId: "logs", pool: "default", datacenters: ["*"], ...update }];
   const keeper = cluster.lead(COST);
-  const ranksAfter = async (ms = SETTLE_MS) => {
+  const ranksAfterMs = async (ms = SETTLE_MS) => {
     await cluster.time.pass(ms);
     return cluster.ranks(COST);
   };
-  expect(await ranksAfter()).toBe("11335");
+  expect(await ranksAfterMs()).toBe("11335");
   cluster.change(2, { usdPerGb: 0.01 });
-  return { cluster, keeper, ranksAfter };
+  return { cluster, keeper, ranksAfterMs };
 }
 
 describe("UpdateGuard", () => {
   test("holds a routine change for an hour, and names the job", async () => {
-    const { keeper, ranksAfter } = await changedDuring();
-    expect(await ranksAfter(3_600_000)).toBe("11335");
+    const { keeper, ranksAfterMs } = await changedDuring();
+    expect(await ranksAfterMs(3_600_000)).toBe("11335");
     expect(keeper.status()[0]?.warnings).toEqual([expect.stringContaining("system job logs (namespace ops)")]);
-    expect(await ranksAfter()).toEqual("11135");
+    expect(await ranksAfterMs()).toEqual("11135");
     expect(keeper.status()[0]?.warnings).toEqual([]);
   });
 
   test("writes first ranks, faults and recoveries meanwhile, and the rest once the job is corrected", async () => {
-    const { cluster, ranksAfter } = await changedDuring();
+    const { cluster, ranksAfterMs } = await changedDuring();
     cluster.change(4, { lacksSidecar: false });
     cluster.change(3, { isLossy: true });
-    expect(await ranksAfter()).toBe("11393");
+    expect(await ranksAfterMs()).toBe("11393");
     cluster.change(3, { isLossy: false });
-    expect(await ranksAfter()).toBe("11333");
+    expect(await ranksAfterMs()).toBe("11333");
     cluster.failedUpdates = [];
-    expect(await ranksAfter(20_000)).toBe("11133");
+    expect(await ranksAfterMs(20_000)).toBe("11133");
   });
 
   test("begins and ends a loan meanwhile, because an install waits for that end", async () => {
-    const { cluster, ranksAfter } = await changedDuring();
+    const { cluster, ranksAfterMs } = await changedDuring();
     cluster.join({ usdPerGb: 0.01 });
-    expect([await ranksAfter(), cluster.loans().length]).toEqual(["113351", 1]);
+    expect([await ranksAfterMs(), cluster.loans().length]).toEqual(["113351", 1]);
     cluster.change(5, { lacksSidecar: false });
-    expect([await ranksAfter(), cluster.loans().length]).toEqual(["113351", 0]);
+    expect([await ranksAfterMs(), cluster.loans().length]).toEqual(["113351", 0]);
   });
 
   test.each([
@@ -53,6 +53,6 @@ describe("UpdateGuard", () => {
     { update: { datacenters: ["eu-*"] }, expected: "11135" },
     { update: { pool: "all", datacenters: ["eu", "dc*"] }, expected: "11335" },
   ])("holds a change only if the job reaches the client: $update", async ({ update, expected }) => {
-    expect(await (await changedDuring(update)).ranksAfter()).toBe(expected);
+    expect(await (await changedDuring(update)).ranksAfterMs()).toBe(expected);
   });
 });

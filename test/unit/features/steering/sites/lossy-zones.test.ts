@@ -67,13 +67,13 @@ describe.each([
   test.each([
     ["one", [1, 3, 5], ["stop api-2"]],
     ["two", [1, 5, 6], ["stop api-1", "stop api-2"]],
-  ])("is left after five minutes by a group with %s of its three allocations there", async (_count, on, stops) => {
+  ])("is left after five minutes by a group with %s of its three allocations there", async (_count, onNodes, stops) => {
     const { cluster, keeper, lose } = await ranked("aabbcc", specOf);
     const model = new EligibilityModel(6);
     for (const [i, { datacenter = "dc1" }] of cluster.hosts.entries()) model.client(i + 1).datacenter = datacenter;
     const Meta = { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" };
     const group = { Affinities: rankAffinities("near") };
-    const job = model.addJob("api", on, {
+    const job = model.addJobOnNodes("api", onNodes, {
       hasMeta: false,
       followsRanks: true,
       group,
@@ -81,20 +81,20 @@ describe.each([
     });
     await lose(around("c"));
     model.startFollowingLeader();
-    const pass = async (seconds: number) => {
+    const passSeconds = async (seconds: number) => {
       for (let passed = 0; passed < seconds; passed += 10) {
         // The client in zone b stays out, so that only the loss is a reason to move.
         model.ranks = keeper.current()?.map(({ ranks }, i) => (i === 2 ? 5 : ranks.get(NEAR)) as Rank);
-        await model.pass(10);
+        await model.passSeconds(10);
         await cluster.time.pass(10_000);
         for (const one of job.allocations) one.isHealthy = one.isLive;
       }
       return model.calls.toSorted();
     };
-    expect(await pass(290)).toEqual([]);
-    expect(await pass(30)).not.toEqual([]);
-    expect(await pass(120)).toEqual(stops);
-    expect(model.ineligible).toEqual([]);
+    expect(await passSeconds(290)).toEqual([]);
+    expect(await passSeconds(30)).not.toEqual([]);
+    expect(await passSeconds(120)).toEqual(stops);
+    expect(model.ineligibleNodes).toEqual([]);
   });
 });
 

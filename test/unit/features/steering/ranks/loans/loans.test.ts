@@ -20,11 +20,11 @@ async function ranked(hosts: readonly HostSpec[] = [A, A, B, B], { isInstalled =
   if (isInstalled) await storeSkippedNodes(cluster.kv, "dc1", [], SCOPE);
   const keeper = cluster.lead(NEAR, COST);
   await cluster.time.pass(30_000);
-  const ranksAfter = async (ms: number, policy = NEAR) => {
+  const ranksAfterMs = async (ms: number, policy = NEAR) => {
     await cluster.time.pass(ms);
     return cluster.ranks(policy);
   };
-  return { cluster, keeper, ranksAfter };
+  return { cluster, keeper, ranksAfterMs };
 }
 
 describe("the first rank of a client that joins", () => {
@@ -39,114 +39,114 @@ describe("the first rank of a client that joins", () => {
     { title: "outside the install's pool", host: { ...A, pool: "gpu" }, rank: "5" },
     { title: "that cannot run a sidecar", host: { ...A, details: { hasExecDriver: false } }, rank: "5" },
   ])("$title is $rank", async ({ host, meta, rank }) => {
-    const { cluster, ranksAfter } = await ranked([A, A, B, B, B]);
+    const { cluster, ranksAfterMs } = await ranked([A, A, B, B, B]);
     cluster.join(host, meta);
-    expect(await ranksAfter(ROUND_MS)).toBe(`11333${rank}`);
-    expect(await ranksAfter(SETTLE_MS)).toBe(`11333${rank}`);
+    expect(await ranksAfterMs(ROUND_MS)).toBe(`11333${rank}`);
+    expect(await ranksAfterMs(SETTLE_MS)).toBe(`11333${rank}`);
     expect(cluster.writes).toBe(6);
   });
 
   test("is that of the clients with its price, and stays when those leave", async () => {
-    const { cluster, ranksAfter } = await ranked([0.02, 0.02, 0.3].map((usdPerGb) => ({ ...A, usdPerGb })));
+    const { cluster, ranksAfterMs } = await ranked([0.02, 0.02, 0.3].map((usdPerGb) => ({ ...A, usdPerGb })));
     cluster.hosts[2]?.meta.set("ibrl_price", "0.3");
     cluster.join(A);
     cluster.join(A, { ibrl_price: "0.3" });
-    expect(await ranksAfter(ROUND_MS, COST)).toBe("11313");
+    expect(await ranksAfterMs(ROUND_MS, COST)).toBe("11313");
     cluster.change(2, GONE);
-    expect(await ranksAfter(SETTLE_MS, COST)).toBe("11313");
+    expect(await ranksAfterMs(SETTLE_MS, COST)).toBe("11313");
   });
 
   test("is 5 by a policy that refuses a client of its zone, also after the refusal", async () => {
-    const { cluster, ranksAfter } = await ranked([0.02, 0.02, 3].map((usdPerGb) => ({ ...A, usdPerGb })));
+    const { cluster, ranksAfterMs } = await ranked([0.02, 0.02, 3].map((usdPerGb) => ({ ...A, usdPerGb })));
     cluster.join(A);
-    expect(await ranksAfter(ROUND_MS, COST)).toBe("1195");
+    expect(await ranksAfterMs(ROUND_MS, COST)).toBe("1195");
     expect(cluster.ranks(NEAR).at(-1)).toBe("1");
     cluster.change(2, { usdPerGb: 0.02 });
-    expect(await ranksAfter(SETTLE_MS, COST)).toBe("1115");
+    expect(await ranksAfterMs(SETTLE_MS, COST)).toBe("1115");
   });
 
   test("is borrowed while the ranks are frozen, and stays once the client is measured", async () => {
-    const { cluster, keeper, ranksAfter } = await ranked([A, B, B]);
+    const { cluster, keeper, ranksAfterMs } = await ranked([A, B, B]);
     cluster.change(0, GONE);
     for (const host of [A, B, C]) cluster.join(host);
-    expect(await ranksAfter(ROUND_MS)).toBe("122123");
+    expect(await ranksAfterMs(ROUND_MS)).toBe("122123");
     cluster.change(4, { lacksSidecar: false });
-    expect(await ranksAfter(SETTLE_MS)).toBe("122123");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("122123");
     expect(cluster.loans()).toHaveLength(2);
     expect(keeper.status()[0]?.problem).toContain("Healthy nodes keep their ranks");
   });
 
   test("is not borrowed in a cluster's first ranking, even if that takes several rounds and leaders", async () => {
-    const { cluster, ranksAfter } = await ranked([A, A, ...Array<HostSpec>(118).fill({ ...A, lacksSidecar: true })]);
+    const { cluster, ranksAfterMs } = await ranked([A, A, ...Array<HostSpec>(118).fill({ ...A, lacksSidecar: true })]);
     expect(cluster.ranks(NEAR)).toContain("-");
     cluster.lead(NEAR, COST);
-    expect(await ranksAfter(SETTLE_MS)).toMatch(/^115+$/);
+    expect(await ranksAfterMs(SETTLE_MS)).toMatch(/^115+$/);
     expect(cluster.loans()).toEqual([]);
   });
 });
 
 describe("a loan", () => {
   test("lasts under a new leader until the client has 20 probes, and never returns", async () => {
-    const { cluster, ranksAfter } = await ranked();
+    const { cluster, ranksAfterMs } = await ranked();
     cluster.join({ zone: "b", label: "a" });
     cluster.lead(NEAR, COST);
-    expect(await ranksAfter(SETTLE_MS)).toBe("11331");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("11331");
     expect(cluster.loans()).toEqual(["measured"]);
     cluster.change(4, { lacksSidecar: false, probes: 19 });
     cluster.lead(NEAR, COST);
-    expect(await ranksAfter(SETTLE_MS)).toBe("11331");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("11331");
     expect(cluster.loans()).toEqual([inMinutes(5)]);
     cluster.change(4, { probes: 20 });
-    expect(await ranksAfter(ROUND_MS)).toBe("11333");
+    expect(await ranksAfterMs(ROUND_MS)).toBe("11333");
     cluster.change(4, { lacksSidecar: true });
-    expect(await ranksAfter(SETTLE_MS)).toBe("11335");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("11335");
     expect(cluster.loans()).toEqual([]);
   });
 
   test.each([inMinutes(0), "soon"])(
     "is for ten minutes without an install, and is over if its mark says %s",
     async (mark) => {
-      const { cluster, ranksAfter } = await ranked([A, A], { isInstalled: false });
+      const { cluster, ranksAfterMs } = await ranked([A, A], { isInstalled: false });
       cluster.join(A);
-      expect(await ranksAfter(ROUND_MS)).toBe("111");
+      expect(await ranksAfterMs(ROUND_MS)).toBe("111");
       expect(cluster.loans()).toEqual([inMinutes(10)]);
       cluster.hosts[2]?.meta.set(LOAN_KEY, mark);
       cluster.lead(NEAR, COST);
-      expect(await ranksAfter(ROUND_MS)).toBe("115");
+      expect(await ranksAfterMs(ROUND_MS)).toBe("115");
       expect(cluster.loans()).toEqual([]);
     },
   );
 
   test("ends at once for the only sidecar, which has no peer to probe", async () => {
-    const { cluster, ranksAfter } = await ranked([A]);
+    const { cluster, ranksAfterMs } = await ranked([A]);
     cluster.change(0, GONE);
     cluster.join({ ...A, lacksSidecar: false });
-    expect(await ranksAfter(ROUND_MS, COST)).toBe("11");
+    expect(await ranksAfterMs(ROUND_MS, COST)).toBe("11");
     expect(cluster.loans()).toEqual([]);
   });
 
   test("follows a failover together with the lenders", async () => {
-    const { cluster, ranksAfter } = await ranked();
+    const { cluster, ranksAfterMs } = await ranked();
     for (const host of [A, B]) cluster.join(host);
-    expect(await ranksAfter(SETTLE_MS)).toBe("113313");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("113313");
     cluster.external = [{ node: "db-2", tags: [], nodeZone: "b" }];
-    expect(await ranksAfter(ROUND_MS)).toBe("331131");
+    expect(await ranksAfterMs(ROUND_MS)).toBe("331131");
   });
 
   test("changes no rank that a move relies on", async () => {
-    const { cluster, keeper, ranksAfter } = await ranked([A, B, B]);
+    const { cluster, keeper, ranksAfterMs } = await ranked([A, B, B]);
     cluster.join(A);
-    expect(await ranksAfter(SETTLE_MS)).toBe("1331");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("1331");
     expect(keeper.current()?.map(({ ranks }) => ranks.get(NEAR))).toEqual([1, 2, 2, 5]);
     expect(keeper.current()?.at(-1)?.borrowedPolicies).toEqual([NEAR, COST]);
   });
 
   test("loses its mark with the last policy", async () => {
-    const { cluster, ranksAfter } = await ranked();
+    const { cluster, ranksAfterMs } = await ranked();
     cluster.join(A);
-    expect(await ranksAfter(ROUND_MS)).toBe("11331");
+    expect(await ranksAfterMs(ROUND_MS)).toBe("11331");
     cluster.lead();
-    expect(await ranksAfter(SETTLE_MS)).toBe("-----");
+    expect(await ranksAfterMs(SETTLE_MS)).toBe("-----");
     expect(cluster.loans()).toEqual([]);
   });
 });
