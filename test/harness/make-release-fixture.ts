@@ -23,11 +23,13 @@ import { copyStateDirectory } from "./state-copy.js";
 
 const MAX_BYTES = 200_000;
 const SECRET_FILES = ["identity.pem", "identity.next.pem", "probe.key", "api.token"];
-/** Packets to this neighbour leave through a veth pair and end there. The traffic meter does not count loopback. */
+/** Releases up to 0.4 count only the traffic on a workload's ports. */
+const WORKLOAD = { address: "10.0.0.1", port: 8080 };
+/** Packets to this neighbour leave through a veth pair and end there. */
 const NEIGHBOUR = "10.0.0.2";
 const NETWORK = `link set lo up
 link add eth0 type veth peer name wire0
-address add 10.0.0.1/24 dev eth0
+address add ${WORKLOAD.address}/24 dev eth0
 link set eth0 up
 link set wire0 up
 neighbour add ${NEIGHBOUR} lladdr 02:00:00:00:00:02 dev eth0
@@ -75,10 +77,17 @@ class Capture {
     cpSync(`${keyFile}.list`, join(this.output, "exports/operator.pem.list"));
     await this.#command("policy", "put", "nomad/policies/permissive.json", "--name=stored");
     const workload = ["--image-ref=raw_exec:///bin/sleep?arg=600", "--cpu=0.1", "--mem=32", "--request-id=fixture"];
-    await this.#command("cluster", "spawn", ...workload, "--policy=stored");
+    await this.#command(
+      "cluster",
+      "spawn",
+      ...workload,
+      `--ports=${WORKLOAD.port}:${WORKLOAD.port}`,
+      "--policy=stored",
+    );
+    await sleep(10_000); // The traffic meter must first learn of the allocation.
     await sendTraffic();
     // Without a fault to wait for, the sidecars still need a minute to rate their peers and to report the traffic.
-    await (this.#isAtLeast(4) ? this.#useFaultHandling() : sleep(70_000));
+    await (this.#isAtLeast(4) ? this.#useFaultHandling() : sleep(60_000));
     await this.#waitForKey(/usage\//);
     await this.#waitForKey(/node-1\/proofs/);
   }
@@ -109,7 +118,7 @@ class Capture {
     const kv = entries.map(({ Key, Value }) => [Key, Buffer.from(Value ?? "", "base64").toString()]);
     writeJson(join(this.output, "kv.json"), Object.fromEntries(kv));
     writeJson(join(this.output, "capture.json"), { capturedAtMs: Date.now(), job: id });
-    await this.#command("cluster", "stop", id);
+    await this.#command("cluster", "stop", `--id=${id}`);
     await sleep(6_000); // The sidecar's next sample closes the run record.
     await this.#command("proof", "export", id, "-o", exported("run-record.json"));
     await Promise.all(this.#sidecars.map((sidecar) => sidecar.stop(20_000)));
@@ -210,9 +219,9 @@ function writeJson(path: string, value: unknown): void {
   writeFileSync(path, `${JSON.stringify(value, null, 2)}\n`);
 }
 
-/** Sends 100 IP packets of 1,000 bytes, for the traffic reports. */
+/** Sends 100 IP packets of 1,000 bytes from the workload's port. */
 async function sendTraffic(): Promise<void> {
-  const socket = createSocket("udp4");
+  const socket = createSocket("udp4").bind(WORKLOAD);
   for (let i = 0; i < 100; i++) await new Promise((sent) => socket.send(Buffer.alloc(972), 9, NEIGHBOUR, sent));
   socket.close();
 }
@@ -225,7 +234,10 @@ async function capture(run: RunFolder, project: string): Promise<void> {
   const machine = hostname();
   execFileSync("hostname", ["fixture"]);
   execFileSync("ip", ["-batch", "-"], { input: NETWORK });
-  const cluster = await startTestCluster({ sidecars: false });
+  const cluster = await startTestCluster({
+    sidecars: false,
+    nomadConfig: () => ({ client: { network_interface: "eth0" } }),
+  });
   try {
     const release = new Capture(cluster, run, project);
     await release.start();

@@ -221,7 +221,7 @@ const RECORD_KEYS: Reader[] = [
       if (months.length === 0) return expect(statements).toMatchObject([{ record: { periodMs: 30_000 } }]);
       const rows = months.flatMap(({ record }) => record.rows);
       expect(rows.map(({ job }) => job)).toContain(fixture.job);
-      // The node sent 100 kB at 0.05 USD per GB, and the kernel a few packets of its own.
+      // The node's price is 0.05 USD per GB.
       const charge = present(rows.flatMap(({ charges }) => charges).find(({ bytesOut }) => bytesOut >= 100_000));
       expect(charge.amountFemtoUsd).toBe(BigInt(charge.bytesOut) * 50_000n);
     },
@@ -349,6 +349,9 @@ async function expectDecision({ job }: Fixture, { record, key }: Signed<Decision
 function expectWorkloadBilled({ job }: Fixture, reports: readonly Signed<UsageStatement>[]): void {
   const rows = reports.flatMap(({ record }) => record.rows);
   expect(rows).toContainEqual(expect.objectContaining({ job, priceMicroUsdPerGb: 50_000 }));
+  // The node sent 100 kB, and its kernel a few packets of its own.
+  const traffic = [...rows, ...reports.flatMap(({ record }) => record.remainder ?? [])];
+  expect(Math.floor(traffic.reduce((sum, { bytesOut }) => sum + bytesOut, 0) / 10_000)).toBe(10);
 }
 
 function storedPolicy(fixture: Fixture, name: string) {
