@@ -46,6 +46,7 @@ import { EPOCH_FILE, readEpoch } from "../../../src/sidecar/disk/epoch.js";
 import { OBSERVATION_FILE, readObservations } from "../../../src/sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../../src/sidecar/disk/pin-file.js";
 import { readOwnRotations, ROTATIONS_FILE } from "../../../src/sidecar/disk/rotation-files.js";
+import { removeObsoleteFiles } from "../../../src/sidecar/earlier-releases.js";
 import { HISTORY_FILE, readHistory } from "../../../src/sidecar/probe/links/history-file.js";
 import { readUptimeLog, UPTIME_FILE } from "../../../src/sidecar/probe/links/uptime-file.js";
 import { readRoster, rosterKey } from "../../../src/sidecar/view/roster.js";
@@ -98,6 +99,14 @@ const STATE_FILES: Reader[] = [
     (fixture) => {
       const hashes = [storedPolicy(fixture, "stored").hash, "another"];
       expect(hashes.map((hash) => wasLastClusterPolicy(fixture.stateDir, hash))).toEqual([true, false]);
+    },
+  ],
+  [
+    // This cache of release 0.1 has no reader any more, and a sidecar deletes it.
+    "checked-keys",
+    ({ stateDir }) => {
+      removeObsoleteFiles(stateDir);
+      expect(readdirSync(stateDir)).not.toContain("checked-keys");
     },
   ],
   [DECISION_LIST_FILE, ({ stateDir, job }) => expect(readDecisionList(stateDir)).toMatchObject([{ job }])],
