@@ -115,7 +115,7 @@ export class Waits {
     const { targetOf, clock } = this.deps;
     const targetId = targetOf(ranked.policy)?.id ?? last?.targetId;
     if (last?.state.name === "ranks-changing") this.#enter(last, "counting");
-    if (last !== undefined && (last.targetId === targetId || ranked.isOnFaultyNode))
+    if (last !== undefined && (ranked.isOnFaultyNode || (last.targetId === targetId && !hasTurnedPoor(last, ranked))))
       return { ...last, ranked, targetId };
     const beginning = { sinceMonoMs: clock.monoMs(), sinceMs: clock.nowMs() };
     return { ranked, targetId, state: { name: "counting" }, reason: { code: "queued" }, ...beginning };
@@ -147,4 +147,12 @@ export class Waits {
   #isTargetUnknown({ ranked }: Wait): boolean {
     return this.deps.targetOf(ranked.policy) === undefined;
   }
+}
+
+/**
+ * An allocation that is well placed, such as one that is far by design, keeps its wait for ever. If that time counted, a
+ * short loss in its zone would stop it at once.
+ */
+function hasTurnedPoor(last: Wait, { rank }: RankedAllocation): boolean {
+  return isWellPlaced(last.reason) && last.ranked.rank < RANK.poor && rank === RANK.poor;
 }

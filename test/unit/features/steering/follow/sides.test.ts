@@ -130,6 +130,13 @@ describe("a group with the blocks of --spread", () => {
     if (ends === layout.onNodes.join("")) expect(model.calls).toEqual([]);
   });
 
+  test("waits five minutes when a node that was far by design gets rank 6 without being faulty", async () => {
+    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 3], replacesOnNode: 4, group: WITH_SPREAD });
+    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
+    Object.assign(model, { ranks: [1, 1, 6, 3], sides: "nn-f" });
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(2)]).toEqual(["123", "124"]);
+  });
+
   test("does not take room on a better far node for room on the near side", async () => {
     const { model, job, nodesAfterMinutes } = spreading({
       ranks: [1, 1, 2, 3],
