@@ -132,7 +132,7 @@ const FILE_KINDS: Record<string, FileKind> = {
 /** Returns the expected outcome for the mistakes that are tolerated in this kind of file. */
 const toleratedOutcome = (kind: string, mistake: string): RegExp | undefined => {
   // Go's JSON parser accepts a duplicate key, so it is only a warning.
-  if (kind === "policy of Vistara Hypercore" && mistake === "a name twice") return /^read: .*is there twice \(line 3\)/;
+  if (kind === "policy of Vistara Hypercore" && mistake === "a name twice") return /^read: .*appears twice \(line 3\)/;
   // An allow-list is machine-written and its content is signed, so a duplicate key does no harm.
   return kind === "allow-list" && mistake === "a name twice" ? /^read: .*"serial":3,/ : undefined;
 };
