@@ -68,7 +68,11 @@ export default class Install extends PlainCommand {
       "Setting of `hypercore sidecar` for all clients. If it names a file, the file is stored in Nomad.",
     ),
 
-    "nomad-policies": text("Placement", "NAMES", "Policies to rank by. Default: cost-optimized,*."),
+    "nomad-policies": text(
+      "Placement",
+      "NAMES",
+      "Placement policies to rank the clients by. Default: cost-optimized,*.",
+    ),
 
     exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar. Replaces the stored list."),
     "client-consul-addr": text(

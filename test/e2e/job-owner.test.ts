@@ -33,7 +33,7 @@ describe("policy render without a cluster", () => {
   test("omits the spread over the sides for a single allocation, and says so", async () => {
     const { stdout, stderr } = await render("--spread", "--count=1");
     expect(stdout).not.toContain("ibrl.side");
-    expect(stderr).toContain("without --spread, because a single allocation cannot be spread");
+    expect(stderr).toContain("--spread was ignored, because a single allocation cannot be spread");
   });
 
   test("prints no constraint for an unchecked name", async () => {

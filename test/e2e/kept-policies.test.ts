@@ -417,7 +417,7 @@ test("cluster route: keeps the instances without a primary, and follows Consul w
     await eventually(() => expect(new Set(bestPorts())).toEqual(new Set([80, 81])));
     expect(await runWithoutToken(...command)).toMatchObject({
       code: 0,
-      stderr: expect.stringContaining("instances are not excluded"),
+      stderr: expect.stringContaining("link to the target are not excluded"),
     });
 
     // A primary beside the first instance changes only asGoodAsFirst, and not the order.

@@ -49,7 +49,7 @@ describe("policy render", () => {
     async () => {
       const { stdout, stderr } = await hypercore("policy", "render", "cost-optimized", "--spread");
       expect(stdout).toContain(rankBlocks("cost-optimized"));
-      expect(stderr).toContain("without --spread, because the policy has no target");
+      expect(stderr).toContain("--spread was ignored, because the policy has no target");
     },
     TIMEOUT_MS,
   );

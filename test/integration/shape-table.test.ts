@@ -32,7 +32,7 @@ testUnless(whyNoLab ?? (isPinned ? null : whyNoNewerNomad) ?? missing("/usr/bin/
     await lab.prepare("--url $URL --set nomad-follow-after=10s");
     const explained = await lab.run("hypercore cluster explain default/standby");
     expect(explained).toContain("would stay behind after a failover");
-    expect(explained).not.toContain("Running allocations follow the ranks");
+    expect(explained).not.toContain("Running allocations are moved to better-ranked nodes");
     await lab.expectWarnings();
     await lab.failOver();
     for (const shape of SHAPES) await lab.expectOutcome(shape);

@@ -91,7 +91,7 @@ step("a second --near gets a command for each service", async () => {
 
 step("one label in Nomad ends a tie of the zones, and gives the spread both sides", async () => {
   const render = () => lab.run("hypercore policy render near-pg --spread 2>&1");
-  expect(await render()).toContain("These are the blocks without --spread");
+  expect(await render()).toContain("--spread was ignored");
   const command = advised(await tieWarning("near-pg"), "nomad node meta apply");
   for (const n of [1, 2, 3]) await lab.run(command.replace("ID", `$ID${n}`).replace("NAME", `zone-${n}`));
   await expectBest("near-pg", ONLY_FIRST);
@@ -133,7 +133,10 @@ step("a job with two policies follows once it has only one", async () => {
   expect(await hypercore("cluster explain shop")).toContain(ONE_SERVICE);
   await runFollower("shop", await lab.run(advised(await hypercore("cluster explain"), "hypercore policy render")));
   await eventually(
-    async () => expect(await hypercore("cluster explain shop")).toContain("Running allocations follow the ranks."),
+    async () =>
+      expect(await hypercore("cluster explain shop")).toContain(
+        "Running allocations are moved to better-ranked nodes.",
+      ),
     WAIT,
   );
   await lab.run("nomad job stop -detach -purge shop redis");

@@ -147,7 +147,7 @@ describe("jobs with the blocks of near-db", () => {
     expect(await explain("single")).toContain("A single allocation is down during a move");
     expect(await explain("plain")).toContain("ibrl_follow_ranks");
     expect(await explain("periodic")).toContain("This job launches child jobs");
-    expect((await reader().run("cluster", "explain", "db")).stderr).toContain("contains no blocks");
+    expect((await reader().run("cluster", "explain", "db")).stderr).toContain("contains no affinity or spread blocks");
     reader().env["NOMAD_ADDR"] = `http://${zoned.leader.address}:4646`;
     const direct = await reader().json<JobExplanation>("cluster", "explain", "api", "--namespace=shop", "--consul");
     delete reader().env["NOMAD_ADDR"];
@@ -188,7 +188,7 @@ describe("jobs with the blocks of near-db", () => {
     const before = { api: await idsOf("api"), single: await idsOf("single"), plain: await idsOf("plain") };
     await moveDatabase("b");
     await eventually(async () => expect(JSON.stringify(await zoned.ledger())).toContain("has room"), PATIENTLY);
-    expect(await explain("api", "--namespace=shop")).toMatch(/No better node has room for it: .*exhausted/);
+    expect(await explain("api", "--namespace=shop")).toMatch(/No better node has room for the allocation: .*exhausted/);
     expect(await idsOf("api")).toEqual(before.api);
 
     await zoned.fill(() => 0.2);

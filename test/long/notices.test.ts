@@ -18,7 +18,7 @@ const TIMEOUT_MS = 2_400_000;
 const PATIENTLY = { ...MINUTES, timeoutMs: 1_800_000 };
 /** A notice that had vanished would have sent its resolution within this time. */
 const QUIET_MS = 180_000;
-const FOLLOWS = "Running allocations follow the ranks";
+const FOLLOWS = "Running allocations are moved to better-ranked nodes";
 const PUT_SECRET = "nomad var put nomad/jobs/api secret=1";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "prometheus");

@@ -36,15 +36,16 @@ export default class PolicyPut extends PlainCommand {
     "To make a policy without a file, give a new name and --near or --like. " +
     "The command stores the policy, and waits until Nomad shows the policy's ranks. " +
     "If the ranks do not appear, the command explains why and exits with code 1. " +
-    "The policy stays stored in that case. " +
-    "If a second primary has frozen the ranks, storing the policy again accepts several primaries.\n\n" +
+    "The policy stays stored in that case. IBRL stops updating the ranks if the target service has a second " +
+    "primary. To allow several primaries, store the policy again.\n\n" +
     "Add --among if your jobs may use only some nodes, or if they use the node pool `all`. " +
     "--among affects only the ranks in Nomad.\n\n" +
-    "To store a policy that you have written, give its file. " +
-    "The file replaces a stored policy of the same name. You can still read the old policy by its SHA-256. " +
-    "A JSON policy can be at most 64 KiB, and a WebAssembly module at most 512 KiB.\n\n" +
-    "Your Consul token needs the roles `reader` and `operator` (docs/how-to/secure-consul.md). " +
-    "If the local sidecar has --enable-placement, its API token or a Nomad token works too.";
+    "To store a policy that you have written, give its file. The file replaces a stored policy of the same " +
+    "name. You can still read the old policy by its SHA-256. A JSON policy can be at most 64 KiB, " +
+    "and a WebAssembly module at most 512 KiB.\n\n" +
+    "Your Consul token needs the ACL policies for the roles `reader` and `operator` " +
+    "(docs/how-to/secure-consul.md). If the local sidecar has --enable-placement, its API token or a Nomad " +
+    "token works too.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",
     "near-rds --near db.example.com --subnets a=10.0.1.0/24,b=10.0.2.0/24",
@@ -72,7 +73,8 @@ export default class PolicyPut extends PlainCommand {
     }),
     subnets: Flags.string({
       summary:
-        "Subnets that the --near host can be in, each with its zone. IBRL resolves the name, and never connects to it.",
+        "Subnets that the --near host can be in, each with its zone. " +
+        "IBRL only resolves the name, and never connects to the host.",
       helpValue: "ZONE=CIDR,...",
       dependsOn: ["near"],
       exclusive: ["provider", "namespace"],

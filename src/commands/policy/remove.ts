@@ -11,7 +11,7 @@ export default class PolicyRemove extends PlainCommand {
   static override description =
     "The placement leader then removes the policy's ranks from Nomad. " +
     "You can still read the policy by its SHA-256, and replay its decisions.\n\n" +
-    "Your Consul token needs the roles `reader` and `operator`. " +
+    "Your Consul token needs the ACL policies for the roles `reader` and `operator`. " +
     "To check that no job uses the policy, the command needs NOMAD_ADDR and a NOMAD_TOKEN that can read all " +
     "namespaces.";
   static override examples = this.examplesWith("near-pg");

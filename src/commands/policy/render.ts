@@ -14,12 +14,13 @@ import {
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 
 export default class PolicyRender extends PlainCommand {
-  static override summary = "Print the blocks that place your Nomad job by a policy.";
+  static override summary = "Print the affinity and spread blocks that apply a policy to a Nomad job.";
   static override description =
-    "Paste the blocks into a job or a group, in place of any earlier ones for the policy. " +
+    "Paste the blocks into a job or a group, replacing any that you rendered earlier for this policy. " +
     "Nomad then prefers the nodes that the policy ranks best, and uses faulty nodes last. " +
-    "`hypercore policy list` shows which policies steer jobs. Warnings go to standard error.\n\n" +
-    "The command also works without access to the cluster, but cannot check the name then. " +
+    "`hypercore policy list` shows which policies steer jobs. " +
+    "Warnings go to standard error.\n\n" +
+    "The command also works without access to the cluster, but then it cannot check the policy's name. " +
     "Only --hard needs the cluster, unless the policy is a shipped one.";
   static override examples = this.examplesWith("cost-optimized", "near-db --spread", "low-latency --hard");
   static override args = {

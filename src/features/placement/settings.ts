@@ -23,19 +23,18 @@ export const PLACEMENT_SETTINGS = [
   placementSetting(
     "nomad-eligibility",
     "choice",
-    "Whether to keep all Nomad jobs off bad nodes. " +
-      "With on, a node becomes ineligible in Nomad after it has been bad for two minutes, and eligible again " +
-      "after it has been good for five minutes. " +
+    "Whether to keep all Nomad jobs off bad nodes. With on, a node becomes ineligible in Nomad after it has " +
+      "been bad for two minutes, and eligible again after it has been good for five minutes. " +
       "With dry-run, the placement leader only reports what it would do. " +
-      "The value on needs the Nomad ACL policy nomad-eligibility.hcl.",
+      "Setting it to on requires the Nomad ACL policy nomad-eligibility.hcl.",
     { default: "off", choices: ["off", "dry-run", "on"] },
   ),
   placementSetting(
     "nomad-policies",
     "list",
     "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. " +
-      "The leader writes the ranks into the clients' metadata, for the affinities of `hypercore policy render`. " +
-      "The leader needs the Nomad ACL policy nomad-metadata.hcl. " +
+      "The leader writes the ranks into the clients' metadata, where the affinity blocks from `hypercore policy " +
+      "render` read them. The leader needs the Nomad ACL policy nomad-metadata.hcl. " +
       "Patterns such as `near-*` match up to 16 stored policies, without a restart.",
   ),
   placementSetting(

@@ -101,7 +101,7 @@ export class RoundLoop {
     } catch (error) {
       this.deps.logger.warn(
         { err: error },
-        "hosts may stay ineligible in Nomad until a controller or placer runs again",
+        "hosts may stay ineligible in Nomad until there is a placement leader again",
       );
     }
   }

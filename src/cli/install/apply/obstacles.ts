@@ -14,7 +14,7 @@ export function forgottenVolumesText(names: readonly string[]): string {
 
 export function refusedWebSocketText(problem: string): string {
   return (
-    `The program cannot be uploaded to this client: ${problem}. ` +
+    `The IBRL program cannot be uploaded to this client: ${problem}. ` +
     "A proxy in front of Nomad must forward the Upgrade and Connection headers. " +
     "Alternatively, point NOMAD_ADDR directly at a Nomad agent, or use --url."
   );

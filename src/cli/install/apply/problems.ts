@@ -66,20 +66,21 @@ async function clientReason(
   if (state.phase === "verifying" || state.phase === "unpacking")
     return taskReason(context, allocation, "The task has not finished unpacking the program");
   if (view?.trust === "unlisted")
-    return `Its key is not on your allow-list. To add the key, run \`hypercore trust allow ${view.name}\`.`;
+    return `This node's key is not on your allow-list. To add the key, run \`hypercore trust allow ${view.name}\`.`;
   if (view?.trust === "pin-conflict")
     return (
       "A different key is pinned for this node name. " +
       `If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
       `/local/hypercore identity show\`, and then \`hypercore trust allow ${view.name}=KEY\`.`
     );
-  if (stage === "pin" && view?.detail !== undefined) return `Its beacon is not trusted: ${view.detail}`;
+  if (stage === "pin" && view?.detail !== undefined)
+    return `This node's beacon (its signed measurements) is not trusted: ${view.detail}`;
   if (stage !== "rank")
     return taskReason(context, allocation, stage === "nomad" ? "The sidecar cannot read from Nomad" : undefined);
   return state.ranks?.length === 0
-    ? "The client has no rank. To find out why, check `hypercore policy list` and the controllers' logs."
-    : "The client has no network measurements, so it has only rank 5 or a temporary rank borrowed from other clients. " +
-        `Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
+    ? "IBRL has not ranked this client. " + "To find out why, check `hypercore policy list` and the controllers' logs."
+    : "The client has no network measurements, so it has rank 5 (no data), or a temporary rank borrowed from other " +
+        `clients. Open UDP port ${plan.listeners.ports["probe"] ?? 8_862} between the clients.`;
 }
 
 async function taskReason(

@@ -29,7 +29,7 @@ export function aclPolicy(
   return template.replace(/\{\{(node|datacenter)\}\}/g, (_, name: "node" | "datacenter") => {
     const value = names[name];
     if (value === undefined)
-      throw new RangeError(`Missing flag --${name}: the policy for the ${role} role applies to a single ${name}.`);
+      throw new RangeError(`Missing flag --${name}: the ACL policy for the ${role} role applies to a single ${name}.`);
     if (!NAME_RULE.test(value))
       throw new RangeError(
         `--${name}: ${JSON.stringify(value)} is not a valid name. Use letters, digits, dots, dashes and underscores.`,

@@ -91,8 +91,7 @@ function* releaseRefusals({ survey, release, choices }: Plan, { mayDowngrade }: 
     if (download.release !== release)
       yield (
         `${download.url} is not a tarball of this version: it contains release ${download.release}, ` +
-        `but this command is release ${release}. ` +
-        "Pass the matching tarball with --url, or add --upload."
+        `but this command is release ${release}. Pass the matching tarball with --url, or add --upload.`
       );
 }
 
@@ -117,9 +116,10 @@ function* sizeRefusals({ tasks }: Plan): Generator<string> {
     ([file, content]) => `${settingOfFile(file)} is ${Buffer.byteLength(content)} bytes`,
   );
   yield (
-    `The old and new files need ${task.sizeBytes} bytes together, but a Nomad variable holds only ${MAX_VARIABLE_BYTES}. ` +
-    `Of the new files, ${listText(sizes)}. Change one file per run, or use smaller files. ` +
-    "For example, pass only Consul's own CA with --client-consul-ca."
+    `During the update, the old and new files of your settings need ${task.sizeBytes} bytes together, ` +
+    `but a Nomad variable holds only ${MAX_VARIABLE_BYTES}. Of the new files, ${listText(sizes)}. ` +
+    "Change one file per run, or use smaller files. For example, pass only Consul's own CA with " +
+    "--client-consul-ca."
   );
 }
 
@@ -160,10 +160,11 @@ function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): G
   const theirs = policiesOfOtherLeader(survey);
   if (theirs === undefined || isSameList(ours, theirs)) return;
   yield (
-    `The placers on ${someNames(survey.otherPlacers)} (sidecars with --enable-placement) ` +
-    `rank clients by ${listText(theirs) || "no policy"}. Whichever becomes the leader ` +
-    "removes the ranks of all policies that are not in its own list. " +
-    "Pass the same policies with --nomad-policies, or add --no-placement."
+    `The sidecars on ${someNames(survey.otherPlacers)} run with --enable-placement, ` +
+    `and rank clients by ${listText(theirs) || "no policy"}. ` +
+    "Whichever sidecar or controller becomes the placement leader removes the ranks of all policies that are " +
+    "not in its own --nomad-policies. Pass the same policies with --nomad-policies, " +
+    "or add --no-placement."
   );
 }
 
@@ -200,13 +201,14 @@ function* takeoverRefusals(
   if (takeover.choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
   if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.choices.followNamespaces === undefined)
     yield (
-      `The existing job may be moving other jobs in ${listText(unservedNamespaces)}. ` +
+      `Your existing IBRL job may be moving the allocations of jobs in ${listText(unservedNamespaces)}. ` +
       "Add --follow-namespace for each namespace in which IBRL should keep moving jobs."
     );
   if (takeover.servedNewClients && request.choices.downloads === undefined)
     yield (
-      "With the existing job, new clients get a sidecar automatically. " +
-      "To keep this behavior, pass this release's tarball with --url. Otherwise add --upload."
+      "With your existing IBRL job, new clients get a sidecar automatically. " +
+      "To keep this behavior, pass this release's tarball with --url. " +
+      "Otherwise add --upload."
     );
   const running = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   for (const client of survey.clients.filter(({ id }) => running.has(id))) {

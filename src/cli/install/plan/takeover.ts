@@ -52,7 +52,7 @@ export function readTakeover(
       .map(([variable]) => ({
         variable,
         text:
-          `${variable} is set only in the job's placer group. ` +
+          `${variable} is set only in the existing job's "placer" group. ` +
           `Add --set ${nameOf(variable)}=VALUE to set it on all nodes, or leave VALUE empty to remove it.`,
       })),
   ];

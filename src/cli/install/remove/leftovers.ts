@@ -19,7 +19,7 @@ export async function manualLeftovers(
     ? []
     : [
         {
-          what: "Manually created variables, tokens and policies were not deleted. If nothing else uses them",
+          what: "Manually created variables, tokens and ACL policies were not deleted. If nothing else uses them",
           commands,
         },
       ];

@@ -80,7 +80,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
   if (!sharesConsul) await deleteStoredScope(consul, datacenter);
 
-  onStep(`Deleting the tokens, policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
+  onStep(`Deleting the tokens, ACL policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
   await revokeAccess(connections, record.id);
   await deleteTaskVariables(nomad);
   if (survey.serverVersions.every((version) => nomadHas("dynamicHostVolumes", version)))

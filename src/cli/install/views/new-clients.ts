@@ -38,7 +38,7 @@ function createVolumesText({ newClientsNeedVolume, clients, nomadVersion }: Plan
     ? ""
     : `, but before Nomad ${NOMAD_SINCE.safeVolumeCreation} the permission ` +
       "that it needs can be used to gain root on every client (CVE-2026-7474)";
-  return `--create-volumes makes that volume unnecessary${risk}.`;
+  return `With --create-volumes, the machine image does not need a host volume${risk}.`;
 }
 
 function prerequisitesText({ choices, listeners, survey }: Plan): string {
@@ -46,7 +46,7 @@ function prerequisitesText({ choices, listeners, survey }: Plan): string {
   const needs = [
     "the exec driver",
     `a Consul agent in ${survey.datacenter}`,
-    ...(choices.downloads.length > 0 ? ["access to the URL"] : []),
+    ...(choices.downloads.length > 0 ? ["access to the download URL"] : []),
     ...(probe === undefined ? [] : [`UDP port ${probe} open to the other clients`]),
   ];
   return `Each client needs ${listText(needs)}.`;

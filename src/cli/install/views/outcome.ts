@@ -32,7 +32,8 @@ const REVERT_TEXTS: Readonly<Record<RevertResult, string>> = {
     "The next run uses the new values again, unless you change them.",
   "no-working-version": "Nothing was reverted, because Nomad has no version of this install with a healthy sidecar.",
   "files-deleted":
-    "Nothing was reverted, because the files of the healthy sidecars are no longer in their Nomad variable.",
+    "Nothing was reverted, because the Nomad variable no longer holds the files, " +
+    "such as certificates, that the working version needs.",
   overtaken: "Nothing was reverted, because another `hypercore install` has started.",
 };
 
@@ -71,7 +72,7 @@ function repairLines({ result, problems }: Revert): string[] {
   return [
     problems.length === 0 ? "The sidecars are healthy again." : "The following have not recovered:",
     ...problemLines(problems),
-    "Wait two minutes before you retry. Ranks may still change during that time, " +
+    "Wait two minutes before you retry. Until then, IBRL may still write ranks to the clients' metadata, " +
       "which could make Nomad roll out another bad update to more clients.",
     "Fix the cause, and run `hypercore install` " +
       `again${result === "all" ? " with all the flags for your change" : ""}.`,
@@ -107,7 +108,8 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
     (id) => id !== false,
   );
   const data =
-    "nodes' keys, and everything below ibrl/v1/ in Consul KV: public keys, bills, incidents, silences and policies";
+    "nodes' keys, and everything below ibrl/v1/ in Consul KV: public keys, " +
+    "bills, incidents, silences and placement policies";
   const isSticky = record.choices?.state === "sticky";
   const steered = steeredJobs.map(({ namespace, jobId }) =>
     namespace === survey.namespace ? jobId : `${namespace}/${jobId}`,
@@ -116,8 +118,8 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
     {
       Removes: [
         jobs.length > 0 && `The jobs ${listText(jobs)}.`,
-        `The tokens, policies, variables and uploaded programs of the install ${record.id}.`,
-        endsRanks && "All ranks. Clients that IBRL has made ineligible become eligible.",
+        `The tokens, ACL policies, variables and uploaded programs of the install ${record.id}.`,
+        endsRanks && "All ranks in the clients' metadata. Clients that IBRL has made ineligible become eligible.",
         purges && `The ${data}. This cannot be undone.`,
       ],
       Keeps: [

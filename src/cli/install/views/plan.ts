@@ -191,7 +191,7 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask, unserve
   const namespaces = [...new Set([survey.namespace, ...choices.followNamespaces])];
   return [
     "Sidecars: write IBRL's service and records in Consul, and read all nodes and jobs." +
-      (parsed.nomadMetadata ? " With nomad-metadata, each can also drain any client." : ""),
+      (parsed.nomadMetadata ? " With the setting nomad-metadata, each sidecar can also drain any client." : ""),
     controllers > 0 &&
       "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. " +
         "Nomad has no narrower permissions, so they can also drain any client, and run or stop any job " +

@@ -170,13 +170,13 @@ export function whyNotText(
     failures.length > 0 &&
       !failures.some(({ result }) => result.rule.name === "module") &&
       (placeIfMet === undefined
-        ? "Even if it met these rules, it would break another one."
-        : `If its values were exactly at these limits, it would be number ${placeIfMet}.`),
+        ? "Even if the node met these rules, it would break another rule."
+        : `If the node's values were exactly at these limits, it would be number ${placeIfMet}.`),
     changes.map(winningChangeText),
     changes.length === 0 &&
       placeIfMet !== undefined &&
       placeIfMet > 1 &&
-      "No change of a single measured value would make it first.",
+      "Improving any one measurement would not be enough to rank the node first.",
   );
 }
 

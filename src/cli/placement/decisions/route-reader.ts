@@ -15,7 +15,7 @@ export interface RouteReaderDependencies {
 }
 
 const MISSING_TARGET_WARNING =
-  "Until the policy's target is found, instances are not excluded for having no measured link to it.";
+  "Until the policy's target is found, instances without a measured link to the target are not excluded.";
 
 export class RouteReader {
   /** The last view keeps its time, because its values would otherwise expire. */

@@ -6,8 +6,9 @@ import { type CommandFlags, describeFailure } from "../../command/failure.js";
 
 export const NEEDED_ACCESS = [
   "To explain a job from a workstation, set CONSUL_HTTP_ADDR and NOMAD_ADDR. With ACLs, also set:",
-  "  CONSUL_HTTP_TOKEN  A token with the policy of `hypercore acl render --role reader`. To see checks and the policy's " +
-    "target, it also needs the policy of `hypercore acl render --role services`.",
+  "  CONSUL_HTTP_TOKEN  A token with the ACL policy printed by `hypercore acl render --role reader`. " +
+    "To see health checks and the service that the job should run near, " +
+    "also add the ACL policy printed with `--role services`.",
   "  NOMAD_TOKEN        A token with node:read, and with list-jobs and read-job in the job's namespace.",
 ].join("\n");
 

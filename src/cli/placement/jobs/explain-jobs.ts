@@ -56,7 +56,8 @@ export async function explainJobs(
   const readsConsul = source.endpoint.kind === "consul";
   for (const policy of incomparable.filter((one) => currentPolicies.includes(one)))
     warnings.push(
-      `Cannot read the service of policy ${policy}, so the reasons for the ranks are not shown. ${serviceAccessAdvice(readsConsul)}`,
+      `Cannot read the target service of the policy ${policy}, so the reasons for the ranks are not ` +
+        `shown. ${serviceAccessAdvice(readsConsul)}`,
     );
   warnings.push(...sites.lossyBoundaries.map(lossyBoundaryWarning));
   const clients = [...rankings.values()].flat();

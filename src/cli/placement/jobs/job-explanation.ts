@@ -62,7 +62,7 @@ function groupParagraphs(
 ): Paragraph[] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
-  if (policy === null) return [[`${title}: it does not use a policy.`], adviceLines(group, [])];
+  if (policy === null) return [[`${title}: it does not use a placement policy.`], adviceLines(group, [])];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   const advice = [...adviceLines(group, [...notes, followingText(group)]), ...detailedNotes(group)];
   if (group.copies.length === 0)
@@ -138,9 +138,14 @@ export function followingText(group: GroupExplanation): string {
   if (group.movingFrom !== undefined) return `An allocation is moving off ${group.movingFrom}.`;
   const obstacle = followingObstacleText(group);
   if (group.isDryRun)
-    return `Dry run: no allocation is stopped for its rank. ${obstacle ?? "`hypercore cluster faults --since 7d` lists the moves that IBRL would have started."}`;
+    return (
+      "Dry run: no allocation is moved to a better node. " +
+      `${obstacle ?? "`hypercore cluster faults --since 7d` lists the moves that IBRL would have started."}`
+    );
   return (
-    obstacle ?? `Running allocations follow the ranks${group.staysInDatacenter ? " within their datacenter" : ""}.`
+    obstacle ??
+    "Running allocations are moved to better-ranked " +
+      `nodes${group.staysInDatacenter ? " within their datacenter" : ""}.`
   );
 }
 
@@ -148,9 +153,12 @@ function followingObstacleText(group: GroupExplanation): string | undefined {
   if (group.reasonNotToFollow !== null)
     return `${group.isDryRun ? "The dry run does not record any moves for this group." : "Running allocations are not moved."} ${group.reasonNotToFollow}`;
   if (group.reasonNotSteered !== null)
-    return "The job is set to follow the ranks, but the ranks do not match the nodes that it may use.";
-  if (!group.areRanksCurrent) return "The job is set to follow the ranks, but the ranks are frozen.";
-  return group.reasonToWait === null ? undefined : `The job is set to follow the ranks, but ${group.reasonToWait}.`;
+    return "The job has opted in to automatic moves, but the ranks do not match the nodes that the job may use.";
+  if (!group.areRanksCurrent)
+    return "The job has opted in to automatic moves, but the nodes' ranks are not being updated.";
+  return group.reasonToWait === null
+    ? undefined
+    : `The job has opted in to automatic moves, but ${group.reasonToWait}.`;
 }
 
 function showsLoan(allocation: AllocationExplanation): boolean {

@@ -34,7 +34,8 @@ const COLUMNS: Columns<Row> = {
 };
 
 const NO_JOBS =
-  "No job contains blocks from `hypercore policy render`. With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
+  "No job contains the affinity or spread blocks from `hypercore policy render`. " +
+  "With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
 /** Gathering can be a choice, so all such groups share this line. */
 const GATHERED =

@@ -59,7 +59,8 @@ function rethrowWithAdvice(error: unknown): never {
   if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
   throw new CommandError(
     error.code,
-    `${error.message}\nThe token needs the policy that \`hypercore acl render --role operator\` prints. ` +
+    `${error.message}\n` +
+      "The token needs the ACL policy that `hypercore acl render --role operator` prints. " +
       "If you created that policy with release 0.8 or earlier, update it.",
   );
 }

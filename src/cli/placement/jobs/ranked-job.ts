@@ -51,7 +51,7 @@ export async function findRankedJob(
   if (job === undefined) return `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
   return job.rankings.length > 0
     ? job
-    : "The Nomad job with this name contains no blocks from `hypercore policy render`.";
+    : "The Nomad job with this name contains no affinity or spread blocks from `hypercore policy render`.";
 }
 
 function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {

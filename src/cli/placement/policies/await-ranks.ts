@@ -89,7 +89,8 @@ async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPoli
   if (status !== undefined) return status;
   throw notRanked(
     awaited,
-    `Add ${name}, or a pattern that matches it, to --nomad-policies on each placer or controller.`,
+    `Add ${name}, or a pattern that matches it, to --nomad-policies on each controller, ` +
+      "and on each sidecar with --enable-placement.",
   );
 }
 
@@ -118,12 +119,14 @@ function notRanked({ name }: AwaitedPolicy, reason: string): CommandError {
 function reasonForTimeout(status: RankStatus | undefined, hash: string): string {
   if (status === undefined)
     return (
-      "There is no placement leader. " +
-      "Run `hypercore install`, or check the logs of the controller or the placers for a missing permission."
+      "There is no placement leader. Run `hypercore install`, or look for a missing permission in the logs of " +
+      "the controllers, or of the sidecars with --enable-placement."
     );
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
   if (status.hash !== hash)
-    return "The placement leader has not confirmed the policy. A leader that runs release 0.6 never confirms one.";
+    return (
+      "The placement leader has not confirmed that it uses the policy. " + "Release 0.6 never sends that confirmation."
+    );
   return [`Nomad does not show the ranks of some clients yet (${status.pendingClients}).`, ...status.warnings].join(
     " ",
   );

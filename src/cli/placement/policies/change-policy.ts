@@ -79,7 +79,8 @@ function adviseOnRole(error: unknown): never {
   if (!(error instanceof ConsulError && error.code === "permission")) throw error;
   throw new CommandError(
     error.code,
-    `${error.message}\nSet CONSUL_HTTP_TOKEN to a token with the rules of \`hypercore acl render --role operator\`.`,
+    `${error.message}\n` +
+      "Set CONSUL_HTTP_TOKEN to a token with the ACL policy printed by `hypercore acl render --role operator`.",
   );
 }
 

@@ -37,9 +37,9 @@ export function parseNear(near: string, flags: NearFlags, policy = "NAME"): Serv
   const fields = serviceIn(near);
   if (fields === undefined && KEY_PATH.test(near))
     throw new UsageError(
-      `--near: ${quoted} looks like a key in Consul KV, and IBRL cannot follow a key. ` +
-        "Register a service whose check passes only on the primary, and pass that service to --near. See " +
-        "docs/how-to/run-near-a-database.md#a-database-that-does-not-publish-its-role.",
+      `--near: ${quoted} looks like a key in Consul KV, and IBRL cannot find the primary from a key. ` +
+        "Register a service whose check passes only on the primary, and pass that service to --near. " +
+        "See docs/how-to/run-near-a-database.md#a-database-that-does-not-publish-its-role.",
     );
   if (fields === undefined) throw refusal(`${quoted} is not SERVICE or TAG.SERVICE, such as primary.postgres`);
   return { ...fields, provider, namespace };

@@ -58,7 +58,8 @@ export async function checkRender(request: RenderRequest, flags: SourceFlags): P
     if (hard && !isShipped) throw error;
     const unchecked = isShipped
       ? `Cannot check whether the ranks of ${name} are being written: ${error.message}`
-      : `The policy name ${name} was not checked. If it is wrong, the blocks have no effect. Cannot read the cluster: ${error.message}`;
+      : `The policy name ${name} was not checked. If the name is wrong, this output will have no effect in ` +
+        `your job. Cannot read the cluster: ${error.message}`;
     return { spread, warnings: spread ? [unchecked, SPREAD_NEEDS_SIDES] : [unchecked] };
   }
 }

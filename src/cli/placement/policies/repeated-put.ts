@@ -12,7 +12,10 @@ export async function repeatedPutNote(
   const document = await stored.policy(name);
   if (document === undefined) return undefined;
   if ((await readRankStatuses(stored))?.some(({ policy, hasSecondPrimary }) => policy === name && hasSecondPrimary))
-    return `warning: The ranks of ${name} were frozen because of a second primary. Storing the policy unfreezes them, so jobs can follow any of the primaries.`;
+    return (
+      `warning: The ranks of ${name} were frozen because its target service has a second primary. ` +
+      "Storing the policy unfreezes the ranks, so jobs can be placed near any of the primaries."
+    );
   const before = verifyStoredPolicy(name, document);
   const isSame = before.ok && before.signed.record.hash === policyHash(bytes);
   return isSame ? `The policy ${name} was already stored, and is unchanged.` : undefined;

@@ -9,7 +9,8 @@ import type { LeaderReport, StuckCounts } from "./leader-report.js";
 export const STUCK_STATES: readonly (keyof StuckCounts)[] = ["moved-too-often", "may-live", "no-node"];
 
 const EXPORTERS =
-  "The placement leader exports this metric, and up to five sidecars repeat the values of a controller.";
+  "The placement leader exports this metric, and if the leader is a controller, " +
+  "up to five sidecars export a copy.";
 
 /** All callers with the same registry share the gauges. */
 export function leaderGauges(registry: Registry) {
@@ -18,9 +19,10 @@ export function leaderGauges(registry: Registry) {
     metricFactories(registry).gaugeBy(name, `${help} ${EXPORTERS}`, ...labels);
   const stuck = gaugeBy(
     "hypercore_ibrl_workloads_stuck",
-    "Number of workloads that need to move but cannot, by state. With moved-too-often, the workload keeps " +
-      "failing and needs an operator. With may-live, its old allocation may still be running, which also needs " +
-      "an operator. With no-node, no node can run the workload.",
+    "Number of workloads that need to move but cannot, by state. " +
+      "The state moved-too-often means that the workload keeps failing, and may-live means that its old " +
+      "allocation may still be running. Both need an operator's attention. " +
+      "The state no-node means that no node can run the workload.",
     "state",
   );
   const down = gaugeBy(
@@ -38,7 +40,7 @@ export function leaderGauges(registry: Registry) {
   );
   const staying = gaugeBy(
     "hypercore_ibrl_allocations_staying",
-    "Allocations that should leave a bad or a worse node, by the reason why they stay.",
+    "Number of allocations that should move off a faulty or worse-ranked node but have not moved, by reason.",
     "reason",
   );
   return {

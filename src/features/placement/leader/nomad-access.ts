@@ -72,7 +72,7 @@ export class NomadAccess {
     const problem = encodeLeaderProblem({ host: host(), isController, isRefused, error });
     await consul.kvPut(leaderProblemKey(self.nodeRef.datacenter), problem, { signal });
     this.#reported = { isRefused };
-    logger.error({ err: cause }, "cannot read from Nomad: leaving the leader lock to another controller or placer");
+    logger.error({ err: cause }, "cannot read from Nomad: leaving the leader lock to another controller or sidecar");
   }
 
   /** Repeats the test for the leader. A leader that passes deletes the stored problem. Rejects with ConsulError. */

@@ -33,12 +33,14 @@ export function dnsWarningTexts(selector: string, instances: readonly Instance[]
   const warnings = [];
   if (current.length > 1)
     warnings.push(
-      `${host} has addresses in several zones (${listOf(current)}), and all of these zones count as near. ` +
-        "If it is a proxy or a load balancer, use the database's own endpoint instead.",
+      `${host} has addresses in several zones (${listOf(current)}), so IBRL treats all of these zones as close ` +
+        "to the target. If the name belongs to a proxy or a load balancer, " +
+        "use the database's own endpoint instead.",
     );
   if (unknown.length > 0)
     warnings.push(
-      `No client is in ${listOf(unknown)}, so jobs cannot follow ${host} there. ${validZonesText(context)}`,
+      `No client is in ${listOf(unknown)}, so jobs cannot run near ${host} if it moves ` +
+        `there. ${validZonesText(context)}`,
     );
   return warnings;
 }

@@ -3,7 +3,7 @@ import { quoteForShell } from "../../../base/text/shell-word.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 
 export const ONE_TARGET_ADVICE =
-  "A job can follow only one service, so choose the one to which it makes the most round trips.";
+  "IBRL can keep a job near only one service, so choose the service that the job " + "makes the most round trips to.";
 
 const MAX_NAME_LENGTH = 64;
 

@@ -48,7 +48,7 @@ export function validZonesText(context: TargetContext): string {
 export function warningTexts(target: Located, selected: readonly Instance[]): string[] {
   const hasSeveralPrimaries = hasPrimaryTag(target.selector) && hostsOf(target).length > 1;
   const several = hasSeveralPrimaries
-    ? `${primariesText(target)}. Nodes close to any of these hosts count as near.`
+    ? `${primariesText(target)}. IBRL prefers the nodes that are close to any of these hosts.`
     : severalZonesText(target, selected);
   return [several, unknownAddressText(target, selected)].flatMap((text) => text ?? []);
 }
@@ -64,14 +64,18 @@ function severalZonesText({ selector, places }: Located, selected: readonly Inst
   const zones = new Set(places.flatMap(({ zone }) => zone ?? []));
   if (zones.size < 2) return undefined;
   const { service, tag } = parseSelector(selector);
-  const fact = `The service "${selectorName(selector)}" runs in several zones (${listOf([...zones])}), and all of these zones count as near.`;
+  const fact =
+    `The service "${selectorName(selector)}" runs in several zones (${listOf([...zones])}), ` +
+    "so IBRL treats all of these zones as close to the target.";
   const doTagsDiffer = selected.some(({ tags = [] }) =>
     tags.some((one) => !selected.every((other) => hasTag(other, one))),
   );
   const proxyAdvice =
-    "If it is a proxy, name the database behind it in a new policy: `hypercore policy put NAME --near TAG.SERVICE`.";
+    "If the service is a proxy, create a policy for the database behind it: `hypercore " +
+    "policy put NAME --near TAG.SERVICE`.";
   if (!doTagsDiffer) return `${fact} ${proxyAdvice}`;
-  const tagAdvice = tag === undefined ? ` To follow one instance, name its tag, as in --near TAG.${service}.` : "";
+  const tagAdvice =
+    tag === undefined ? ` To keep jobs near one instance, add that instance's tag, as in --near TAG.${service}.` : "";
   return `${fact}${tagAdvice} Its tags: ${tagsOf(selected)}. ${proxyAdvice}`;
 }
 

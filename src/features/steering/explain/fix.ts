@@ -38,8 +38,9 @@ export function fixLines(
     return ["To rank only the job's nodes, `hypercore policy put --among` needs a policy file of version 2."];
   if (selectors === undefined)
     return [
-      "To steer the job, give its nodes a common class or meta value, and constrain the job to that with `=`.",
-      "This command then prints the remaining steps.",
+      "To steer the job, give its nodes a common class or meta value, " +
+        "and add a constraint on that value, with the operator `=`.",
+      "Then run this command again to see the remaining steps.",
     ];
   const name = nameFor(policy, selectors);
   const among = selectors.flatMap((selector) => ["--among", selector]);
@@ -47,11 +48,16 @@ export function fixLines(
   // By default, the command asks what to do after an error, and so refuses to run in a script.
   const restart = `nomad job restart -reschedule -on-error=fail -group=${quoteForShell(group.name)} ${jobArguments(job)}`;
   return [
-    ...(isRanked ? [] : ["First add the pattern * to --nomad-policies of each placer or controller."]),
+    ...(isRanked
+      ? []
+      : [
+          "First add the pattern * to --nomad-policies on each controller, " +
+            "and on each sidecar with --enable-placement.",
+        ]),
     "To rank the nodes that the job may use, run:",
     `  ${commandLine(["policy", "put", name, "--like", policy, ...among], context)}`,
     `  ${renderCommand(ranking, { name, spread }, context)}`,
-    `Replace the blocks of ${policy} in the job with that output, and run the job.`,
+    `In the job file, replace the affinity and spread blocks for ${policy} with that output, and run the job.`,
     ...(group.reasonNotToFollow === undefined
       ? []
       : ["To move the allocations that are already running:", `  ${restart}`]),

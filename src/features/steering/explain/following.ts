@@ -44,9 +44,12 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   const isUntested = inputs.namespaces !== undefined && permission === undefined;
   if (isUntested)
     warnings.push(
-      `The leader has not tested its permissions in the namespace ${job.namespace} yet. Try again in a minute.`,
+      `The placement leader has not tested its permissions in the namespace ${job.namespace} ` +
+        "yet. Try again in a minute.",
     );
-  const wait = isUntested ? "the leader might not be allowed to move it" : reasonToWait(job, group, inputs);
+  const wait = isUntested
+    ? "the placement leader might not have permission to move it"
+    : reasonToWait(job, group, inputs);
   return { hasOptedIn, follows: !isDryRun, isDryRun, reasonNotToFollow, reasonToWait: wait, warnings };
 }
 
@@ -59,7 +62,10 @@ export function healthyMoveFrom(job: RankedJob, group: RankedGroup, { moves }: F
 
 function severalPoliciesText(policies: readonly string[]): string {
   const commands = policies.map((policy) => `\`hypercore policy render ${quoteForShell(policy)}\``);
-  return `${ONE_TARGET_ADVICE} Replace the blocks of all policies with the output of either ${commands.join(" or ")}.`;
+  return (
+    `${ONE_TARGET_ADVICE} In the job file, replace the affinity and spread blocks of all policies with ` +
+    `the output of either ${commands.join(" or ")}.`
+  );
 }
 
 function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {

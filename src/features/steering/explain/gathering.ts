@@ -79,9 +79,11 @@ export function crowdingNote(ranking: GroupRanking, context: GatheringContext): 
   if (first === undefined) return undefined;
   const unusedName = nameOf(first.equal, context);
   return (
-    `${listText(crowded.map(({ name }) => name).sort())} ${crowded.length === 1 ? "runs" : "each run"} ${first.own.length} ` +
-    `of the group's ${copies.length} allocations, while ${unusedName} is equally good and runs none. IBRL does not rebalance between equally good nodes. ` +
-    `If ${unusedName} has room, let Nomad place one of them again with \`${stopCommand(ranking, first.own[0].id)}\`.`
+    `${listText(crowded.map(({ name }) => name).sort())} ${crowded.length === 1 ? "runs" : "each run"} ` +
+    `${first.own.length} of the group's ${copies.length} allocations, while ${unusedName} is equally good and ` +
+    "runs none. IBRL does not rebalance between equally good nodes. " +
+    `If ${unusedName} has room, have Nomad reschedule one of the allocations with ` +
+    `\`${stopCommand(ranking, first.own[0].id)}\`.`
   );
 }
 
@@ -106,10 +108,13 @@ export function idleSpreadNote(ranking: GroupRanking, context: GatheringContext)
       : "No healthy client that the group may use is known to be outside the target's zone.";
   const advice =
     ranking.group.blocks === "spread"
-      ? "The blocks of --spread therefore prefer none of these clients. " +
-        `Replace them with the output of \`${renderCommand(ranking, { spread: false }, context)}\`.`
+      ? "The affinity and spread blocks that were rendered with --spread therefore treat all of these clients " +
+        "alike. Replace those blocks in the job file with the output of " +
+        `\`${renderCommand(ranking, { spread: false }, context)}\`.`
       : "The job's spread therefore has no effect, and all allocations can end up in one zone.";
-  const labels = "If you do have several zones, label them or run `hypercore install --zone-from-datacenter` instead.";
+  const labels =
+    "If you do have several zones, give each client a zone label or run `hypercore install " +
+    "--zone-from-datacenter` instead.";
   return [cause, advice, ...(side === "near" ? [labels] : [])].join(" ");
 }
 
@@ -134,14 +139,18 @@ function areEquallyGood(own: ClientRank, other: ClientRank, { blocks, hasSideSpr
 
 function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
   const { hasSideSpread, blocks } = ranking.group;
-  const move = context.followsAnywhere ? "IBRL moves some of them once that is safe." : stopAdvice(ranking);
+  const move = context.followsAnywhere ? "IBRL moves some of the allocations once that is safe." : stopAdvice(ranking);
   if (hasSideSpread)
     return blocks === "mixed"
-      ? `First replace the job's blocks, which are a mixture of different versions or options. ${move}`
+      ? "First replace the job's affinity and spread blocks, which come from different versions " +
+          `or options of \`policy render\`. ${move}`
       : move;
   if (ranking.group.ownRules.includes(`spread on ${sideAttribute(ranking.policy)}`)) return stopAdvice(ranking);
   const render = renderCommand(ranking, { spread: true }, context);
-  return `To use other zones too, replace all of the policy's blocks with the output of \`${render}\`, and run the job. ${move}`;
+  return (
+    "To use other zones too, replace the policy's affinity and spread blocks in the job file with the " +
+    `output of \`${render}\`, and run the job. ${move}`
+  );
 }
 
 function fixByOwnSpread(ranking: GroupRanking, hasOtherZones: boolean): string {
@@ -153,7 +162,10 @@ function fixByOwnSpread(ranking: GroupRanking, hasOtherZones: boolean): string {
 
 function stopAdvice(ranking: GroupRanking): string {
   const stop = stopCommand(ranking, withoutCanaries(ranking.group)[0]?.id ?? "");
-  return `A spread places only new allocations, so stop up to half of the old ones, one at a time, as with \`${stop}\`.`;
+  return (
+    "A spread affects only new allocations, so stop up to half of the old ones, " +
+    `one at a time, for example with \`${stop}\`.`
+  );
 }
 
 function stopCommand({ job }: GroupRanking, allocationId: string): string {

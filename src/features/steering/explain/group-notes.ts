@@ -20,7 +20,10 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking,
   if (allowed.length === 0 && clients.length > 0) notes.push("No node with a rank can take this group.");
   if (good.length > 1 && good.every(({ rank }) => rank === good[0]?.rank))
     notes.push(`All ${good.length} good nodes that the job may use have the same rank, so none of them is preferred.`);
-  if (better.length > 0) notes.push(...group.ownRules.map((rule) => `The job's own ${rule} competes with the ranks.`));
+  if (better.length > 0)
+    notes.push(
+      ...group.ownRules.map((rule) => `The job's own ${rule} competes with IBRL's ranks when Nomad chooses a node.`),
+    );
   const isBetterElsewhere =
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
   if (isBetterElsewhere && followsWithoutCrossing(ranking)) notes.push(datacenterNote(job));
@@ -47,7 +50,7 @@ function unreadChecksNote(readsConsul: boolean): string {
 
 export function serviceAccessAdvice(readsConsul: boolean): string {
   const tokens =
-    "tokens that may read the services. For Consul, `hypercore acl render --role services` prints the policy.";
+    "tokens that may read the services. " + "For Consul, `hypercore acl render --role services` prints the ACL policy.";
   return `${readsConsul ? "Use" : "Add --consul, with"} ${tokens}`;
 }
 

@@ -44,8 +44,9 @@ export function outdatedBlocksAdvice(groups: readonly { label: string; group: Gr
     ([command, same]) => `\`${command}\`${byCommand.size > 1 ? ` (${labelsOf(same).join(", ")})` : ""}`,
   );
   const reason =
-    "Warning: The job's blocks from `policy render` are outdated, or mix different outputs of that command. When a zone is full, Nomad can then " +
-    "pile allocations onto one client, or use a faulty one. Replace all of them, in the job and in its groups, " +
+    "Warning: The job's affinity and spread blocks from `policy render` are outdated, " +
+    "or mix different outputs of that command. When a zone is full, Nomad can then pile allocations onto one " +
+    "client, or use a faulty one. Replace all of these blocks, in the job and in its groups, " +
     `with the output of ${commands.join(" or ")}.`;
   return outdated.length === 0 ? [] : [{ labels: labelsOf(outdated), reason }];
 }

@@ -236,7 +236,7 @@ function explainAllocation(
   const leftOutText = `it has missing measurements, or does not match ${formatAmong(ranking.among)}`;
   const failedJob = own?.rank === RANK.noData ? failedJobs.get(clientId) : undefined;
   const whyWorseThan = (other: string, isOtherBorrowed: boolean) => {
-    if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start there`];
+    if (failedJob !== undefined) return [`allocations of job ${failedJob} failed to start on it`];
     if (isLeftOut) return [leftOutText];
     // A client with a borrowed rank has no measurements to compare yet.
     return own?.isBorrowed ? [] : whyWorse(node, other, isOtherBorrowed ? undefined : decision, warned);

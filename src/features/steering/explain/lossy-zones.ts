@@ -23,7 +23,7 @@ export function withLossyZones(
 export function lossyBoundaryWarning({ fault, zone }: LossyBoundary): string {
   const effect =
     zone === undefined
-      ? "That changes no rank, because the loss cannot be traced to a single zone."
+      ? "The clients' ranks are not affected, because the loss cannot be traced to a single zone."
       : `The clients of ${labelText("zone", zone.name)} get rank 6 (poor) under every policy whose target is in one of the other zones.`;
   return `T${fault.slice(1)}. ${effect}`;
 }

@@ -28,8 +28,8 @@ export async function propertyLimitWarnings(job: MovableJob, group: MovableGroup
     const aim = room < count ? `count of ${count}` : `scaling maximum of ${maxCount}`;
     const cause =
       values === 0
-        ? "No available client has that attribute. Correct it"
-        : `It allows ${limit} for each value${taken > 0 ? " in all groups together" : ""}, ` +
+        ? "No available client has that attribute. Correct the attribute"
+        : `The constraint allows ${limit} for each value${taken > 0 ? " in all groups together" : ""}, ` +
           `and the available clients have ${values} ${values === 1 ? "value" : "values"}. Raise the limit`;
     warnings.push(
       `The job's distinct_property on ${attribute} limits the group to ${room}, below its ${aim}. ` +

@@ -226,7 +226,8 @@ function withinSpread({ split, client, policy }: RankedAllocation, better: reado
   if (from === undefined) return { stay: { code: "ranks-changing" } };
   const clients = better.filter(({ confirmedSides }) => allowsMove(split, from, confirmedSides?.get(policy)));
   if (clients.length > 0) return { clients };
-  if (from === "near") return { stay: { code: "own-rules", rules: ["spread over the sides"] } };
+  if (from === "near")
+    return { stay: { code: "own-rules", rules: ["spread between the target's zone and the other zones"] } };
   return { stay: { code: split.surplus === "far" ? "ranks-changing" : "far-by-design" } };
 }
 

@@ -353,7 +353,7 @@ export class RankFollower implements MoveSearch {
       isStopped: false,
       ...(served && { served }),
       rankReason: ranked.isOutward
-        ? `Too many of its group's allocations ran near the target of policy ${policy}.`
+        ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
         : `Its node had rank ${rank} by policy ${policy}.`,
       ...(isSingle(ranked) && { isSingle: true }),
       ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),

@@ -44,7 +44,8 @@ export function healthText({ allocationId, node, problem }: UnhealthyAllocation)
     case "checks-missing":
       return problem.provider === "nomad"
         ? `${subject} has no result for one of its checks.`
-        : `${subject} has a service or check that is missing from Consul. With ACLs, the leader's token needs service:read, ` +
-            "which the policy of `hypercore acl render --role services` grants.";
+        : `${subject} has a service or check that is missing from Consul. ` +
+            "With ACLs, the leader's token needs service:read, which is in the ACL policy printed by `hypercore acl " +
+            "render --role services`.";
   }
 }

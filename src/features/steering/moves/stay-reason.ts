@@ -17,7 +17,7 @@ const REASONS = {
   jobFile: {
     "not-opted-in": () => `The job's meta does not set ${FOLLOW_META_KEY} = "true".`,
     "opted-out": ({ key }: { key: string }) => `The group's meta turns ${key} off.`,
-    "not-a-service": () => "Only service jobs can follow the ranks.",
+    "not-a-service": () => "IBRL moves only service jobs to better-ranked nodes.",
     "not-one-policy": () => "The group's affinities must refer to the ranks of exactly one policy.",
     "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
     "group-too-small": tooSmallText,
@@ -52,15 +52,18 @@ const REASONS = {
     "no-room": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
     "no-room-on-better-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
-      `No better node has room for it: ${obstacles.join(", ")}.`,
+      `No better node has room for the allocation: ${obstacles.join(", ")}.`,
     "no-room-on-far-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
-      `No node outside the target's zone has room for it: ${obstacles.join(", ")}.`,
+      `No node outside the target's zone has room for the allocation: ${obstacles.join(", ")}.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
-      `Fewer than ${needed} better nodes have room for it. Nomad scores only a sample of ${sampled} nodes, which might not include a better one.`,
+      `Fewer than ${needed} better nodes have room for the allocation. ` +
+      `Nomad scores only a sample of ${sampled} nodes, which might not include a better one.`,
     "too-many-misses": tooManyMissesText,
     "poor-node-chosen": ({ untilMs }: { untilMs: number }, nowMs) =>
-      `Nomad placed the last replacement on a node of rank 6 or 9 again, so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
-      "The usual cause is the job's own spread block, or outdated blocks from `hypercore policy render`.",
+      "Nomad placed the last replacement on a node of rank 6 (poor) or 9 (refused) again, " +
+      `so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
+      "The usual cause is the job's own spread block, or outdated affinity and spread blocks from `hypercore " +
+      "policy render`.",
     "no-lasting-gain": ({ moves }: { moves: number }) =>
       `The allocation moved ${moves} times without a lasting improvement, so it stays. Its own traffic might worsen the rank of each node that it runs on.`,
   },
@@ -93,7 +96,8 @@ const REASONS = {
     "dry-run-queued": () => "The dry run has recorded the group's first move, and cannot tell which would come next.",
     "dry-run-full": () => "The dry run cannot record this move, because it has reached its limit of pending moves.",
     "ranks-unknown": () =>
-      "The countdown to the move is paused, because the leader cannot read the policy, or the policy's service is missing or has a second primary.",
+      "The countdown to the move is paused, because the leader cannot read the policy, " +
+      "or the policy's target service is missing or has a second primary.",
     "ranks-changing": () => "The countdown to the move is paused while the ranks are changing.",
     "ranks-not-written": () => "The move waits until the leader has written all changed ranks.",
     waiting: ({ untilMs }: { untilMs: number }, nowMs) =>
@@ -104,11 +108,13 @@ const REASONS = {
         ? " The wait is longer than usual, because the nodes outside that zone have had repeated faults."
         : ""),
     "unresponsive-node": ({ node }: { node: string }) =>
-      `The move to another zone is on hold, because Nomad could still choose ${node}, which is unresponsive or has an outdated near/far label.`,
+      `The move to another zone is on hold, because Nomad could still choose ${node}, ` +
+      "which is unresponsive or has outdated metadata about whether it is in the target's zone.",
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
       `The group's last move did not reach a better node. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
-      `The policy's service keeps failing over. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+      "The policy's target service keeps failing over. " +
+      `Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "dns-name-changing": () =>
       "The policy's DNS name has pointed to several zones recently. Moves for a better rank wait until its answers settle.",
     "replacement-failed": ({ jobId, untilMs }: { jobId: string; untilMs: number }, nowMs) =>
@@ -159,8 +165,9 @@ export function failedCallText(call: { namespace: string; error: string; permiss
   if (permission === undefined) return `The leader cannot move the allocation: ${error}`;
   return (
     `The leader may not move jobs in the namespace ${namespace}, because its token lacks ${permission} there. ` +
-    `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each namespace ` +
-    "that you have named before. If you use placers, extend their Nomad policy."
+    `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each ` +
+    "namespace that you have named before. If you run sidecars with --enable-placement instead, " +
+    "add the permission to their Nomad ACL policy."
   );
 }
 
@@ -174,8 +181,9 @@ function tooManyMissesText({
   const misses = `${moves === 1 ? "The last move" : `${moves} moves`} did not reach a better node`;
   if (!isAfterFailures) return `${misses}, so the group stays until the ranks or the job's placement rules change.`;
   return (
-    `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next deployment. ` +
-    "If the job cannot run outside the target's zone, exclude those nodes with a constraint, or render its blocks without --spread."
+    `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next ` +
+    "deployment. If the job cannot run outside the target's zone, exclude those nodes with a constraint, " +
+    "or use the output of `hypercore policy render` without --spread."
   );
 }
 

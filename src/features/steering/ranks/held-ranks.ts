@@ -170,7 +170,10 @@ export class HeldRanks {
           : "No node has a good rank, because each one is refused by the policy or has missing measurements.",
       );
     else if (scopes.some((scope) => countBest(scope) < nodesNeededForSample(scope.length)))
-      warnings.push("Fewer than 5 % of the nodes have the best rank. Nomad scores only 100 nodes, and can miss them.");
+      warnings.push(
+        "Fewer than 5 % of the nodes have the best rank. " +
+          "Nomad scores a sample of only 100 nodes, which might not include any of the best.",
+      );
     else if (measured.some((scope) => this.#doZonesTie(scope)))
       warnings.push(
         "Other zones tie with the target's zone, because they are close. " +
@@ -181,7 +184,10 @@ export class HeldRanks {
       warnings.push(`All healthy nodes tie${within}. ${this.#standings?.reasonForTie}`);
     }
     if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
-      warnings.push("Nomad does not show a rank for every client yet, and treats such a client like the best.");
+      warnings.push(
+        "Nomad does not show a rank for every client yet, and treats a client without a " +
+          "rank like one with the best rank.",
+      );
     if (pools < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");
     return warnings;

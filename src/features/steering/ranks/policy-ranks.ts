@@ -155,8 +155,13 @@ export class PolicyRanks {
     } catch (error) {
       if (!(error instanceof AgentError) || signal.aborted) throw error;
       const lacksRule = error.name === "ConsulError" && error.code === "permission";
-      const advice = lacksRule ? ["Give the placers the rule of `hypercore acl render --role services`."] : [];
-      return { targets: [], missing: [`Cannot read the policy's service: ${error.message}.`, ...advice] };
+      const advice = lacksRule
+        ? [
+            "The placement leader's Consul token needs the ACL policy printed by `hypercore " +
+              "acl render --role services`.",
+          ]
+        : [];
+      return { targets: [], missing: [`Cannot read the policy's target service: ${error.message}.`, ...advice] };
     }
   }
 

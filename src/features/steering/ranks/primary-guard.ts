@@ -37,14 +37,16 @@ export class PrimaryGuard {
 
 function frozenText(target: Target): string {
   return (
-    `${primariesText(target)}. The ranks are frozen, and may still favour the old primary. Remove its tag. ` +
-    "If several are intended, repeat `hypercore policy put` to accept them."
+    `${primariesText(target)}. The ranks are frozen, and may still favour the old primary. ` +
+    "Remove the tag from the old primary. If you intend to have several primaries, " +
+    "repeat `hypercore policy put` to accept them."
   );
 }
 
 function acceptedText({ selector }: Target): string {
   return (
-    `The policy accepts several hosts with the tag "${parseSelector(selector).tag}", so a stale one does not freeze the ranks. ` +
+    `The policy accepts several hosts with the tag "${parseSelector(selector).tag}", ` +
+    "so IBRL keeps updating the ranks even if an old primary still has that tag. " +
     "If that is not intended, repeat `hypercore policy put` once only one host has the tag."
   );
 }

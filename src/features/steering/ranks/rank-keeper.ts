@@ -36,7 +36,8 @@ import { readWrittenPolicies } from "./policies/written-policies.js";
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */
 const MAX_VIEW_AGE_MS = 45_000;
-const SHARED_POOL_WARNING = "Each Consul datacenter has its own best nodes, so the ranks do not choose between them.";
+const SHARED_POOL_WARNING =
+  "Each Consul datacenter has its own best nodes, so the ranks do not choose between datacenters.";
 
 export interface RankKeeperDeps {
   /** The names and patterns in --nomad-policies. */

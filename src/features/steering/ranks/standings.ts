@@ -215,9 +215,9 @@ function reasonForTie(terms: readonly ScoreTermResult[], decision: RankDecision)
   const main = terms.toSorted((a, b) => b.term.weight - a.term.weight)[0]?.term.name;
   if (main === "link") return reasonForLatencyTie(decision);
   if (main === "price" && decision.table.candidates.every((candidate) => configuredPrice(candidate) === undefined))
-    return "None of them has a price. Set --beacon-price.";
+    return "No node has a traffic price. Set --beacon-price.";
   if (main === "price" && decision.table.candidates.some(isScoredPriceUnset))
-    return "Only some have a price. Set --beacon-price on the others, to 0 if their traffic is free.";
+    return "Only some nodes have a traffic price. Set --beacon-price on the others, to 0 if their traffic is free.";
   return `Their ${main ?? "score"} is about the same.`;
 }
 
@@ -225,8 +225,8 @@ function reasonForLatencyTie({ applied, targetZone }: RankDecision): string {
   const links = applied.at(-1)?.evaluator.policy?.links ?? [];
   const [first = "", second] = new Set(links.flatMap(({ target }) => ("service" in target ? target.service : [])));
   const cause = targetZone?.hasOtherZones
-    ? "They are about equally near the target."
-    : "IBRL sees them all in one zone.";
+    ? "The nodes have about the same latency to the policy's target."
+    : "As far as IBRL can tell, all nodes are in one zone.";
   if (targetZone?.hasLostZone) return `${cause} The clients of another zone are down or ineligible.`;
   if (targetZone?.needsLabels)
     return (

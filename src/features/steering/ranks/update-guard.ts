@@ -40,8 +40,9 @@ export class UpdateGuard {
       .filter((job) => routine.some(({ client }) => reaches(job, client)))
       .map(
         ({ jobId, namespace }) =>
-          `Changes of rank wait for up to an hour, because they would spread the failed update of the system job ` +
-          `${jobId} (namespace ${namespace}). Correct or revert that job.`,
+          "Rank changes are delayed for up to an hour, because writing them would make Nomad roll out the failed " +
+          `update of the system job ${jobId} (namespace ${namespace}) to more clients. ` +
+          "Correct or revert that job.",
       );
     return { admitted: changes.filter((change) => !waiting.has(change)), warnings: warnings.sort() };
   }

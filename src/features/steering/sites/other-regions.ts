@@ -20,7 +20,8 @@ export function otherRegionWarning(decision: Decision, nodes: ReadonlySet<string
   const distance = timeText(Math.max(...remote.map(({ rttUs }) => rttUs)));
   const [are, them] = remote.length === 1 ? ["is", "it"] : ["are up to", "them"];
   return (
-    `${names} ${are} ${distance} from the policy's target, probably in another region, and the blocks of --spread ` +
-    `send work there. To leave ${them} out, use a constraint or \`datacenters\` in the job.`
+    `${names} ${are} ${distance} from the policy's target, probably in another region, ` +
+    "and a job that uses `policy render --spread` can get allocations in that region. " +
+    `To leave ${them} out, use a constraint or \`datacenters\` in the job.`
   );
 }

@@ -31,8 +31,8 @@ describe("planText: new clients", () => {
       /automatically if their machine image has the empty host volume \S+ Each/,
     ],
     ["no ACLs", { nomadHasAcls: false }, {}, /unless you add --url\. See \S+ Each/],
-    ["Nomad 2.0.1", onNomad("2.0.1"), url, /--create-volumes makes that volume unnecessary\./],
-    ["Nomad 2.0.2", onNomad("2.0.2"), url, /automatically\. Each client needs .* the URL and UDP port 8862/],
+    ["Nomad 2.0.1", onNomad("2.0.1"), url, /With --create-volumes, the machine image does not need a host volume\./],
+    ["Nomad 2.0.2", onNomad("2.0.2"), url, /automatically\. Each client needs .* the download URL and UDP port 8862/],
     [
       "an allow-list",
       {},

@@ -285,7 +285,7 @@ describe("readTakeover", () => {
     {
       title: "a placer's own price",
       job: { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
-      text: "IBRL_BEACON_PRICE is set only in the job's placer group",
+      text: `IBRL_BEACON_PRICE is set only in the existing job's "placer" group`,
     },
     { title: "the installed package", job: { task: { artifacts: [] } }, text: "installed on the hosts" },
     { title: "another user", job: { task: { user: "ibrl" } }, text: "the user ibrl" },
@@ -296,7 +296,7 @@ describe("readTakeover", () => {
 
   test("does not strand the following jobs of another namespace unasked", () => {
     const facts = { ...oldJob({ placer: PLACER }), movingNamespaces: ["default", "shop"] };
-    expect(planned(facts, { downloads: [] }).refusals).toContain("moving other jobs in shop");
+    expect(planned(facts, { downloads: [] }).refusals).toContain("moving the allocations of jobs in shop");
     expect(planned(facts, { downloads: [], followNamespaces: ["shop"] }).refusals).toBe("");
   });
 

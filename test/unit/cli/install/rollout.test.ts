@@ -198,7 +198,7 @@ describe("Rollout", () => {
       hosts: { a: { stepMs: 400_000 } },
       problems: /unpacking.*--timeout/,
     },
-    { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /it has only rank 5/ },
+    { title: "waits for a rank", hosts: { a: { rank: 5 } }, problems: /it has rank 5 \(no data\)/ },
     {
       title: "waits for the end of a loan",
       hosts: { a: { meta: [["unique.ibrl.borrowed_until", "measured"]] } },

@@ -30,7 +30,7 @@ describe("whyNot", () => {
       changes: [{ fact: "latency", from: 120_000, to: 92_500 }],
     });
     expect(answer && whyNotText(answer, decision)).toBe(
-      "node-2 is excluded. node-1 is first.\n  latency is 120 ms, at most 100 ms is allowed\nIf its values were exactly at these limits, it would be number 3.\n  latency is 120 ms; at 92.5 ms or less it would be first.",
+      "node-2 is excluded. node-1 is first.\n  latency is 120 ms, at most 100 ms is allowed\nIf the node's values were exactly at these limits, it would be number 3.\n  latency is 120 ms; at 92.5 ms or less it would be first.",
     );
   });
 
@@ -111,7 +111,7 @@ describe("whyNot", () => {
       / {2}price \$0\.05\/GB instead of \$0\.01\/GB\n {2}price is \$0\.05\/GB; at .* it would be first\./,
     );
     expect(await answerFor({ isDefaultPrice: true }, {})).toBe(
-      "node-2 is number 2. node-1 is first.\n  price $0.05/GB instead of not set\nNo change of a single measured value would make it first.",
+      "node-2 is number 2. node-1 is first.\n  price $0.05/GB instead of not set\nImproving any one measurement would not be enough to rank the node first.",
     );
     expect(await answerFor({}, { isDefaultPrice: true })).toContain("\n  price not set instead of $0.01/GB\n");
   });

@@ -64,7 +64,7 @@ function validLabelsText(context: TargetContext): string {
     sites.filter(([site, nodes]) => site?.zone === zone && nodes.length > 1).length > 1;
   const zones = [...new Set(context.nodes.flatMap((view) => zoneOf(view, context) ?? []))];
   const [valid, shared] = [listOf(zones.filter((zone) => !isShared(zone))), listOf(zones.filter(isShared))];
-  if (zones.length === 0) return "ZONE is the zone label or the Nomad datacenter of the nearest clients.";
+  if (zones.length === 0) return "Replace ZONE with the zone label or the Nomad datacenter of the nearest clients.";
   return [
     valid && `Valid zones: ${valid}.`,
     shared && `The clients in ${shared} are far apart, so give them the node meta "zone" first.`,

@@ -21,8 +21,8 @@ export function expandNames(entries: readonly string[], stored: readonly string[
   const patterns = entries.filter(isPattern).map((policy) => {
     const first = surplus.find((name) => matchesPattern(policy, name));
     const problem =
-      `Patterns can match at most ${MAX_MATCHED_POLICIES} policies, which leaves out ${surplus.length}, such as ${first}. ` +
-      "Remove unused ones with `hypercore policy remove`.";
+      `The patterns in --nomad-policies can match at most ${MAX_MATCHED_POLICIES} policies, which leaves out ` +
+      `${surplus.length}, such as ${first}. Remove unused ones with \`hypercore policy remove\`.`;
     return { policy, ...(first !== undefined && { problem }), warnings: [] };
   });
   return { names: [...entries.filter((entry) => !isPattern(entry)), ...matched.sort()], patterns };

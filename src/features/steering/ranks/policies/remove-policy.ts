@@ -33,7 +33,10 @@ export async function removePolicy(deps: RemovePolicyDeps, name: string, signal:
   if (jobs.length > 0) {
     const named = jobs.map(({ jobId, namespace }) => `${jobId} (namespace ${namespace})`).sort();
     const list = named.slice(0, MAX_NAMED_JOBS).join(", ") + (jobs.length > MAX_NAMED_JOBS ? " and others" : "");
-    throw new PlacementError("conflict", `${name} is used by ${list}. Remove its blocks there, or stop the jobs`);
+    throw new PlacementError(
+      "conflict",
+      `${name} is used by ${list}. Remove the output of \`hypercore policy render\` from those jobs, or stop them`,
+    );
   }
   await consul.kvDelete(policyNameKey(name), { signal });
   return { name, value: entry.value };

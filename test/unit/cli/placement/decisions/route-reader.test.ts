@@ -46,7 +46,7 @@ describe("RouteReader", () => {
   test("warns once each time that the target goes missing", async () => {
     const { world, ports } = setUp();
     for (world.hasPrimary of [false, false, true, false]) expect(await ports()).toEqual([80]);
-    const warnings = ["db has no instance.", expect.stringContaining("instances are not excluded")];
+    const warnings = ["db has no instance.", expect.stringContaining("link to the target are not excluded")];
     expect(world.warnings).toEqual([...warnings, ...warnings]);
   });
 });

@@ -64,7 +64,7 @@ describe("jobExplanationText", () => {
     },
   ])("shows a dry run, and says $says", async ({ says, ...setting }) => {
     const text = await explained([1, 4, 5], { Meta: { ibrl_follow_ranks: "dry-run" } }, true, setting);
-    expect(text).toContain("Dry run: no allocation is stopped for its rank.");
+    expect(text).toContain("Dry run: no allocation is moved to a better node.");
     expect(text).toMatch(says);
   });
 
@@ -79,7 +79,7 @@ describe("jobExplanationText", () => {
     expect((await explained([1, 4, 5])).split("\n")).toEqual([
       "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
       "All 2 good nodes that the job may use have the same rank, so none of them is preferred.",
-      "Running allocations follow the ranks within their datacenter.",
+      "Running allocations are moved to better-ranked nodes within their datacenter.",
       "",
       "ALLOCATION  NODE     RANK",
       "api-0       node-1   1 (best)",
@@ -121,7 +121,7 @@ describe("jobExplanationText", () => {
   ])("does not claim that allocations follow, but says once: $says", async ({ says, ...setting }) => {
     const text = await explained([1, 2, 2], {}, true, setting);
     expect(text.split(says)).toHaveLength(2);
-    expect(text).not.toContain("Running allocations follow");
+    expect(text).not.toContain("Running allocations are moved");
   });
 
   test.each([true, false])("warns of a missing shutdown_delay only if the job has opted in: %s", async (hasOptedIn) => {
@@ -138,8 +138,8 @@ describe("jobExplanationText", () => {
   test("names a pause, and the job whose failed starts gave a node rank 5", async () => {
     const failedJobs = new Map([["client-1", "shop"]]);
     const text = await explained([1, 2, 2], {}, true, { ranks: [5, 1, 1, 6, 5], failedJobs, pauses: ["Paused."] });
-    expect(text).toContain("follow the ranks, but moves are paused.\nPaused.\n");
-    expect(text).toContain("node-1 is worse than node-2 (rank 1): allocations of job shop failed to start there");
+    expect(text).toContain("automatic moves, but moves are paused.\nPaused.\n");
+    expect(text).toContain("node-1 is worse than node-2 (rank 1): allocations of job shop failed to start on it");
   });
 
   test.each([
@@ -175,7 +175,9 @@ describe("jobExplanationText", () => {
   });
 
   test("does not say that allocations follow frozen ranks", async () => {
-    expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain("but the ranks are frozen");
+    expect(await explained([1, 1, 2], {}, true, { currentPolicies: [] })).toContain(
+      "but the nodes' ranks are not being updated",
+    );
   });
 
   test("names the job's own blocks only if a better node exists", async () => {

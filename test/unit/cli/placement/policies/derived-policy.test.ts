@@ -184,7 +184,7 @@ describe("awaitRanks", () => {
 
   test.each([
     ["There is no placement leader", undefined],
-    ["to --nomad-policies on each placer", [{ policy: "far-*" }]],
+    ["to --nomad-policies on each controller", [{ policy: "far-*" }]],
     ["at most 16", [{ policy: "near-*", problem: "at most 16" }]],
     // This literal is the error of release 0.9. Do not update it with a rewording.
     ["does not support --subnets", [{ policy: "near-pg", problem: "is not valid: traffic[0].subnets: unknown field" }]],

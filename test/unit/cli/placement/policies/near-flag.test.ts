@@ -44,7 +44,9 @@ describe("parseNear", () => {
   test.each(["mysql/master/shop", "/service/pg/leader", "mysql/master/"])(
     "points from the key %s to the recipe",
     (near) => {
-      expect(() => parseNear(near, {})).toThrow(/cannot follow a key.*#a-database-that-does-not-publish-its-role/);
+      expect(() => parseNear(near, {})).toThrow(
+        /cannot find the primary from a key.*#a-database-that-does-not-publish-its-role/,
+      );
     },
   );
 

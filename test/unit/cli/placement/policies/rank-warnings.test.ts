@@ -24,12 +24,12 @@ describe("checkSpread", () => {
 
   test.each([
     [near, { hasBothSides: true }, true, /^$/],
-    [near, { hasBothSides: false }, false, /without --spread, because.*both inside and outside/],
-    [near, { hasBothSides: false, problem: "no token" }, true, /--spread need healthy clients/],
-    [near, { hasBothSides: false, pendingClients: 2 }, true, /--spread need healthy clients/],
-    [near, {}, true, /--spread need healthy clients.*release 0\.12 or later, so update the leader/],
-    [near, { policy: "other" }, true, /--spread need healthy clients.*target\.$/],
-    [{ scoring: { price_weight: 1 } }, { policy: "other" }, false, /without --spread, because.*no target/],
+    [near, { hasBothSides: false }, false, /--spread was ignored, because.*both inside and outside/],
+    [near, { hasBothSides: false, problem: "no token" }, true, /--spread works only if there are healthy clients/],
+    [near, { hasBothSides: false, pendingClients: 2 }, true, /--spread works only if there are healthy clients/],
+    [near, {}, true, /--spread works only if there are healthy clients.*release 0\.12 or later, so update the leader/],
+    [near, { policy: "other" }, true, /--spread works only if there are healthy clients.*target\.$/],
+    [{ scoring: { price_weight: 1 } }, { policy: "other" }, false, /--spread was ignored, because.*no target/],
   ])("judges the policy %j with the status %j", (fields, reported, spread, expected) => {
     const { policy } = evaluator({ version: 2, name: "own", ...fields });
     const status = parseRankStatus(Buffer.from(JSON.stringify({ ranks: [{ policy: "own", ...reported }] })), "own");

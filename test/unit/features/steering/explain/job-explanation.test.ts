@@ -153,7 +153,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
     expect((await explained({ onNodes: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
       "Job api, group web: not steered by policy fast, with 1 of 3 allocations on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
-      "The job is set to follow the ranks, but the ranks do not match the nodes that it may use.",
+      "The job has opted in to automatic moves, but the ranks do not match the nodes that the job may use.",
       "",
       "ALLOCATION  NODE    RANK",
       "alloc-2     node-3  3 (third choice)",
@@ -165,7 +165,7 @@ describe("explainJob, if the ranks do not fit the group", () => {
       "To rank the nodes that the job may use, run:",
       "  hypercore policy put fast-class-worker --like fast --among node.class=worker",
       "  hypercore policy render fast-class-worker",
-      "Replace the blocks of fast in the job with that output, and run the job.",
+      "In the job file, replace the affinity and spread blocks for fast with that output, and run the job.",
     ]);
   });
 
@@ -333,7 +333,7 @@ describe("both forms of cluster explain, before a failover", () => {
     {
       group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
       follows: "no",
-      says: "round trips. Replace the blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
+      says: "round trips. In the job file, replace the affinity and spread blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
     },
   ])("say: $says", async ({ follows, says, ...setting }) => {
     const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
@@ -425,7 +425,7 @@ describe("a group with the spread over the sides", () => {
     for (const form of [explained, listed])
       expect(await form({ ...ZONED, group: SPREAD, ...setting })).toMatch(
         new RegExp(
-          `(?=.*${cause.source}).*prefer none of these clients.* output of \`hypercore policy render fast\`\\.`,
+          `(?=.*${cause.source}).*treat all of these clients alike.* output of \`hypercore policy render fast\`\\.`,
         ),
       );
   });
@@ -434,7 +434,7 @@ describe("a group with the spread over the sides", () => {
     "keeps its spread while the other zones are down or faulty (case %#)",
     async (outage) => {
       const setting = { ...ZONED, onNodes: [1, 1, 2], far: [], ...outage };
-      expect(await explained({ ...setting, group: SPREAD })).not.toMatch(/label them|policy render/);
+      expect(await explained({ ...setting, group: SPREAD })).not.toMatch(/give each client a zone label|policy render/);
       expect(await explained({ ...setting, group: RELEASED_SPREAD })).toContain(
         "`hypercore policy render fast --spread`",
       );
@@ -447,7 +447,9 @@ describe("a group with the spread over the sides", () => {
     const ownRules = SPREAD.Spreads.map(({ Attribute }) => `spread on ${Attribute}`);
     const groups = read?.groups.map((group) => ({ ...group, blocks: undefined, hasSideSpread: false, ownRules }));
     const job = await explainRead({ ...read, groups }, ZONED);
-    expect(jobExplanationText(job, PLAIN)).toMatch(/^(?!.*(policy render|competes)).*IBRL moves some of them/s);
+    expect(jobExplanationText(job, PLAIN)).toMatch(
+      /^(?!.*(policy render|competes)).*IBRL moves some of the allocations/s,
+    );
     expect(job.groups[0]).toMatchObject({ blocks: null, renderCommand: null });
   });
 
@@ -466,14 +468,14 @@ describe("a gathered group", () => {
       onNodes: [1, 1, 2],
       job: { Meta: {} },
       group: SPREAD,
-      note: /single point of failure. A spread places only new.*alloc stop/,
+      note: /single point of failure. A spread affects only new.*alloc stop/,
     },
     { onNodes: [1, 1, 2], job: { Meta: { ibrl_follow_ranks: "true" } }, note: /alloc stop/ },
     { onNodes: [1, 1, 2], group: SPREAD, note: /^(?!.*--spread).*single point of failure. IBRL moves/s },
     {
       onNodes: [1, 1, 2],
       group: { Spreads: SPREAD.Spreads },
-      note: /First replace the job's blocks, which are a mixture of different versions or options. IBRL moves/,
+      note: /First replace the job's affinity and spread blocks, which come from different versions or options of `policy render`. IBRL moves/,
     },
     { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
     { onNodes: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
@@ -727,6 +729,6 @@ describe("jobOverviewText", () => {
   });
 
   test("says that a token can hide jobs, if there are none", () => {
-    expect(jobOverviewText([], PLAIN)).toMatch(/^No job contains blocks.*NOMAD_TOKEN/);
+    expect(jobOverviewText([], PLAIN)).toMatch(/^No job contains the affinity or spread blocks.*NOMAD_TOKEN/);
   });
 });

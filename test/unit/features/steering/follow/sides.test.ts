@@ -237,7 +237,7 @@ describe("an outward move", () => {
     expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual(["112222", ["waiting-to-spread"]]);
     expect(await nodesAfterMinutes(3)).toBe("112233");
     expect((await model.ledger()).actions[0]?.reason).toContain(
-      "Too many of its group's allocations ran near the target of policy near.",
+      "Too many of its group's allocations ran in the same zone as the target of policy near.",
     );
     await nodesAfterMinutes(32);
     expect([model.calls.length, (await model.ledger()).following?.attempts]).toEqual([2, []]);

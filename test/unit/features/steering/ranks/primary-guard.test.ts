@@ -110,7 +110,9 @@ describe("a second primary", () => {
   test("is accepted by another put, which warns and waits for the new ranks", async () => {
     const { cluster, stored, put, tag, note } = await ranked([0]);
     await tag([0, 2]);
-    expect(await note()).toMatch(/^warning: The ranks of near-cache were frozen because of a second primary\./);
+    expect(await note()).toMatch(
+      /^warning: The ranks of near-cache were frozen because its target service has a second primary\./,
+    );
     const progress: string[] = [];
     const done = awaitRanks({ stored, clock: cluster.time, onProgress: (text) => progress.push(text) }, await put());
     const result = done.then((warnings) => ({ warnings, ranks: cluster.ranks(NAME) }));
@@ -118,7 +120,7 @@ describe("a second primary", () => {
     expect(await result).toEqual({
       ranks: "111133",
       warnings: [
-        'The service "cache" has the tag "master" on 2 hosts: node-1, node-3. Nodes close to any of these hosts count as near.',
+        'The service "cache" has the tag "master" on 2 hosts: node-1, node-3. IBRL prefers the nodes that are close to any of these hosts.',
         expect.stringContaining('The policy accepts several hosts with the tag "master"'),
       ],
     });

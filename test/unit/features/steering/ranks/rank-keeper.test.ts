@@ -70,8 +70,8 @@ describe("RankKeeper", () => {
   test.each<{ warning: string; hosts: HostSpec[] }>([
     { warning: "Each Consul datacenter has its own best nodes", hosts: [CHEAP, DEAR, { consulDatacenter: "dc2" }] },
     { warning: "All healthy nodes tie. Their price is about the same", hosts: [DEAR, DEAR, { lacksSidecar: true }] },
-    { warning: "All healthy nodes tie. None of them has a price", hosts: [{}, {}] },
-    { warning: "All healthy nodes tie. Only some have a price", hosts: [DEAR, {}, {}] },
+    { warning: "All healthy nodes tie. No node has a traffic price", hosts: [{}, {}] },
+    { warning: "All healthy nodes tie. Only some nodes have a traffic price", hosts: [DEAR, {}, {}] },
     { warning: "No node has a good rank", hosts: [{ usdPerGb: 2 }, { lacksSidecar: true }] },
   ])("warns: $warning", async ({ warning, hosts }) => {
     expect((await ranked(hosts, COST)).keeper.status()[0]?.warnings).toEqual([expect.stringContaining(warning)]);

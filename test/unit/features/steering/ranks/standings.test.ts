@@ -33,7 +33,7 @@ describe("standingsOf", () => {
     await cluster.time.pass(SETTLE_MS);
     expect(cluster.ranks("near-db")).toBe("111");
     expect(keeper.status()[0]?.warnings).toEqual([
-      expect.stringMatching(/tie.*all in one zone.*"zone" in the meta of every Nomad client/),
+      expect.stringMatching(/tie.*all nodes are in one zone.*"zone" in the meta of every Nomad client/),
     ]);
   });
 
@@ -68,14 +68,14 @@ describe("standingsOf", () => {
 
     test.each(["label", "datacenter"])("of a proxy in every %s without advising tags or labels", async (source) => {
       const text = await warningsFor((zone) => ({ [source]: zone, tags: ["tcp"] }), { service: "pgbouncer" });
-      expect(text).toContain("name the database behind it");
+      expect(text).toContain("create a policy for the database behind it");
       expect(text).not.toMatch(/meta|tags/);
     });
 
     test("with labels only if they are missing", async () => {
       expect(await warningsFor((datacenter) => ({ datacenter }), MYSQL)).toContain("nomad node meta apply");
       expect(await warningsFor(() => ({ label: "a" }), MYSQL)).toBe(
-        "All healthy nodes tie. IBRL sees them all in one zone.",
+        "All healthy nodes tie. As far as IBRL can tell, all nodes are in one zone.",
       );
     });
   });

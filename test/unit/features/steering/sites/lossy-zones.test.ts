@@ -141,7 +141,10 @@ describe("the words for a lossy boundary", () => {
       "aabbcc",
       /^The connection between zone c and the other zones \(a, b\) has lost packets since .* loss\)\. The clients of zone c get rank 6/,
     ],
-    ["aaacc", /^The connection between zone c and zone a has lost packets since .*\. That changes no rank/],
+    [
+      "aaacc",
+      /^The connection between zone c and zone a has lost packets since .*\. The clients' ranks are not affected/,
+    ],
   ])("name the datacenters of the cluster %s", async (zones, text) => {
     const { lossyBoundaries } = await viewOf(zones, inDatacenter);
     expect(lossyBoundaries.map(lossyBoundaryWarning)).toEqual([expect.stringMatching(text)]);
