@@ -164,7 +164,8 @@ function sidecarOf(node: LocalNode, run: RunFolder): SidecarProcess {
     host: { run, env: withoutClusterVariables(process.env) },
     consulAddr: node.consul.httpAddr,
     nomadAddr: `${node.address}:${String(node.ports.nomadHttp)}`,
-    env: { XDG_RUNTIME_DIR },
+    // The incident writer must run on a client, because the reads of a server's sidecar never reach the network.
+    env: { XDG_RUNTIME_DIR, IBRL_INCIDENTS: String(!node.consul.isServer) },
   });
 }
 
@@ -304,7 +305,8 @@ function reportOf(
     title: "What sidecars cost Consul's servers, by the size of the cluster",
     method:
       `Method: real agents with production timings, one of them a server, all on this machine; idle for ${String(seconds / 2)} s alone, then for ${String(seconds)} s with a\n` +
-      "sidecar each. Bytes are those that the server sends to the other agents by RPC (nftables, with IP headers), writes are entries of its Raft log. Both are less\n" +
+      "sidecar each, and the incident writer on a client.\n" +
+      "Bytes are those that the server sends to the other agents by RPC (nftables, with IP headers), writes are entries of its Raft log. Both are less\n" +
       `what the agents cause alone. "At start": all sidecars start at once, the most in any ${String(PEAK_WINDOW_S)} s. "Seen": from when a node's sidecar finds a container\n` +
       `engine until another sidecar lists it (all nodes but one, ${String(changes)} times, at once); "by hand" is a blocking query at the same agent: the baseline.\n` +
       "Growth: exponent against the first row; 1 is a constant cost for each node.",

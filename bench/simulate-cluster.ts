@@ -1,21 +1,25 @@
 /**
  * Estimates the load that sidecars put on Consul in clusters too large for one machine. The sidecar's real code runs on
  * a virtual clock against a model of Consul (test/harness/simulated-cluster.ts). The sizes that cluster-size.ts
- * measured on real agents are simulated too, for comparison.
+ * measured on real agents are simulated too, for comparison. `--only idle` leaves out the changes and the faults.
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { ROUND_INTERVAL_MS } from "../src/beacon/incidents/waits.js";
 import { projectRoot } from "../src/runtime/project-root.js";
 import { computeCadence, TYPICAL_BEACON_BYTES } from "../src/sidecar/self/cadence.js";
 import { STARTUP_SPREAD_PER_NODE_MS } from "../src/sidecar/publish/first-write.js";
 import { SimulatedCluster } from "../test/harness/simulated-cluster.js";
+import { wiredFeatures } from "../test/harness/wired-features.js";
 import { quantile, type Report, runBench } from "./report.js";
 
 const SIZES = [5, 10, 20, 40, 60, 100, 1_000, 5_000, 10_000];
-/** In a large cluster, this many sidecars list all nodes: three place workloads, and two serve clients. */
+/** In a large cluster, this many sidecars list all nodes: for the incidents, for placement and for clients. */
 const FULL_READERS = 5;
 /** In a large cluster, only this many other sidecars read their peers' records, and each stands for several. */
 const PEER_READERS = 36;
+/** In this time, a sidecar rewrites its unchanged records about four times. */
+const MIN_IDLE_S = 400;
 const PEAK_WINDOW_S = 10;
 const CHANGES = 6;
 const TIMEOUT_S = 900;
@@ -26,16 +30,19 @@ const AGENT_DOWNTIME_MS = 20_000;
 
 type Row = Report["rows"][number];
 
-await runBench({ from: 5, to: 5_000, seconds: 10_000 }, async ({ from, to, seconds }) => {
+await runBench({ from: 5, to: 5_000, seconds: 10_000, only: "" }, async ({ from, to, seconds, only }) => {
+  if (only !== "" && only !== "idle") throw new Error(`--only ${only}: the only part that can run alone is "idle"`);
   const rows: Row[] = [];
-  for (const nodes of SIZES.filter((size) => size >= from && size <= to)) rows.push(await simulate(nodes, seconds));
+  for (const nodes of SIZES.filter((size) => size >= from && size <= to))
+    rows.push(await simulate(nodes, seconds, only === "idle"));
   return reportOf(rows);
 });
 
-async function simulate(nodes: number, idleS: number): Promise<Row> {
+async function simulate(nodes: number, idleS: number, isOnlyIdle: boolean): Promise<Row> {
   const startedMs = performance.now();
   const asked = nodes < 100 ? 1 : FULL_READERS;
-  const cluster = new SimulatedCluster({ nodes, asked, reading: nodes < 100 ? nodes - 1 : PEER_READERS });
+  const reading = nodes < 100 ? nodes - 1 : PEER_READERS;
+  const cluster = new SimulatedCluster({ nodes, asked, reading, features: wiredFeatures });
   const { time, consul } = cluster;
   const during = async (seconds: number) => {
     const [bytes, writes] = [consul.sentBytes, consul.writesSoFar()];
@@ -46,9 +53,13 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
   cluster.start(nodes < 100 ? 0 : startedAfterMs);
   await time.pass(startedAfterMs + 60_000);
   const startWrites = consul.peakWritesPerS(PEAK_WINDOW_S);
-  // The idle span must cover both cycles. Nodes are listed every 15 s and unchanged records are rewritten every 100 s,
-  // and both intervals grow with the cluster.
-  const idle = await during(Math.min(idleS, Math.max(220, nodes)));
+  // The incident writer's reads of all states are large, so the idle span covers a whole number of their cycles.
+  // It pauses for a second per node, and then waits for its next round.
+  const cycleS = nodes + ROUND_INTERVAL_MS / 1_000;
+  const idle = await during(Math.min(idleS, cycleS * Math.ceil(MIN_IDLE_S / cycleS)));
+  if (!cluster.hasIncidentWriter()) throw new Error("The listing sidecar has not become the incident writer");
+  const load = { nodes, aNode: idle.bytes / nodes, writes: idle.writes, startWrites };
+  if (isOnlyIdle) return load;
   cluster.ask(10_000);
   await time.pass(60_000);
   const watched = await during(60);
@@ -81,10 +92,7 @@ async function simulate(nodes: number, idleS: number): Promise<Row> {
     `${String(nodes)} nodes simulated in ${((performance.now() - startedMs) / 1_000).toFixed(0)} s\n`,
   );
   return {
-    nodes,
-    aNode: idle.bytes / nodes,
-    writes: idle.writes,
-    startWrites,
+    ...load,
     watched: watched.bytes / 1_000,
     seen: quantile(cluster.delaysMs, 0.5),
     seenP99: quantile(cluster.delaysMs, 0.99),
@@ -129,8 +137,9 @@ function reportOf(rows: readonly Row[]): Report {
     title: "What sidecars cost Consul's servers, simulated",
     method:
       'Method: the sidecar\'s own code for writing, reading and limits on a virtual clock, against a model of Consul. "Real" is what cluster-size.js measured\n' +
-      `on real agents (cluster-size.json). Bytes are sent by the servers by RPC, idle. "At start": Raft writes a second if all sidecars start within a second, the\n` +
-      `most in any ${String(PEAK_WINDOW_S)} s. "Watched": all bytes a second while ${String(FULL_READERS)} sidecars are asked for the whole cluster, in a small cluster one. "Seen": from when a\n` +
+      "on real agents (cluster-size.json). Bytes are sent by the servers by RPC, idle, with the incident writer on a client.\n" +
+      `"At start": Raft writes a second if all sidecars start within a second, the most in any ${String(PEAK_WINDOW_S)} s.\n` +
+      `"Watched": all bytes a second while ${String(FULL_READERS)} sidecars are asked for the whole cluster, in a small cluster one. "Seen": from when a\n` +
       'node signed a change until those list it. "Bad": from when a link became slow until those name it, and "good" again; "writes": Raft writes of one end for both.\n' +
       '"Moved": from when a host has a new address until Consul has it, and until all of its links are "measured" there by both ends.',
     columns: [

@@ -120,10 +120,10 @@ export class ModelConsul {
     return Math.max(0, ...sums) / seconds;
   }
 
-  /** Returns the API of one agent. Its read traffic is counted `weight` times, so one sidecar can represent several. */
-  api(agent: Agent, weight = 1): ConsulApi {
+  /** Returns the API of one agent. Its reads are counted `weight()` times, so one sidecar can represent several. */
+  api(agent: Agent, weight = () => 1): ConsulApi {
     const sent = (bytes: number) =>
-      void (this.sentBytes += agent.isServer ? 0 : weight * (READ_OVERHEAD_BYTES + bytes));
+      void (this.sentBytes += agent.isServer ? 0 : weight() * (READ_OVERHEAD_BYTES + bytes));
     const written = () => void (this.sentBytes += agent.isServer ? 0 : WRITE_OVERHEAD_BYTES);
     const read = <T>(value: T, index: number): ReadResult<T> => ({
       value,

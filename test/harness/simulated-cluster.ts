@@ -2,6 +2,7 @@
  * Simulates a cluster of sidecars in one process. The production loops that read and write Consul run on a virtual
  * clock against ModelConsul, with synthetic host data and probes. The same options always give the same results.
  */
+import type { ConsulApi } from "../../src/agents/consul/api.js";
 import { CHUNK_BYTES } from "../../src/beacon/quality/exchange.js";
 import type { LinkSummary } from "../../src/beacon/quality/statistics.js";
 import { ProbeWindow } from "../../src/beacon/quality/window.js";
@@ -21,6 +22,7 @@ import { STARTUP_SPREAD_PER_NODE_MS } from "../../src/sidecar/publish/first-writ
 import { ModelConsul } from "./model-consul.js";
 import { seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
+import type { wiredFeatures } from "./wired-features.js";
 import { wiredSidecar } from "./wired-sidecar.js";
 
 const STARTED_MS = 1_795_464_000_000;
@@ -34,6 +36,11 @@ const PEER_ROTATION_MS = 1_800_000;
 const { intervalMs, reportMs } = DEFAULT_PROBE_SETTINGS;
 /** A sidecar that reads runs these loops of the product, beside the publisher. */
 const READER_LOOPS = ["sources", "own place", "probing"];
+/** With the features, it runs the other loops that poll Consul too. "incident writer" reads the writer's lease. */
+const POLLING_LOOPS = ["incident writer", "handshakes", "watchdog", "comparing published records"];
+const INCIDENT_WRITER_LOOPS = ["incidents", "roster"];
+/** The other sidecars begin to poll this much later than the listing one, which thus gets the writer's lease. */
+const WRITER_HEAD_START_MS = 20_000;
 
 interface SlowLink {
   sinceMs: number;
@@ -61,7 +68,7 @@ type Fate = (atMs: number) => "late" | "lost" | "anew" | undefined;
 
 export interface SimulationOptions {
   nodes: number;
-  /** If set, one sidecar lists the whole cluster (see `ask`), and its load is counted this many times. */
+  /** If set, one sidecar lists the whole cluster (see `ask`), and from then on counts this many times. */
   asked?: number;
   /**
    * This many of the other sidecars read their peers' records, and their load is scaled up to represent all. By
@@ -70,6 +77,8 @@ export interface SimulationOptions {
   reading?: number;
   /** If set, only this node and the nodes that probe it read records. */
   around?: string;
+  /** With `wiredFeatures`, the readers also run the features' polls, and the listing sidecar is the incident writer. */
+  features?: typeof wiredFeatures;
   seed?: number;
 }
 
@@ -81,6 +90,8 @@ export class SimulatedCluster {
   readonly reading: string[] = [];
   /** Each entry is the time from a node signing a change until the listing sidecar showed it. */
   readonly delaysMs: number[] = [];
+  /** Returns true while the listing sidecar holds the lease of the incident writer. */
+  hasIncidentWriter = (): boolean => false;
   #listIntervalMs: number | undefined;
   #price = 10_000;
   #next = 0;
@@ -118,9 +129,9 @@ export class SimulatedCluster {
     for (const [at, { name }] of this.consul.agents.entries()) {
       const isAsked = at >= others;
       const reads = isAsked || (near?.has(name) ?? (at * reading) % others < reading);
-      const run = this.#sidecar(at, isAsked ? asked : reads ? others / reading : 0);
+      const run = this.#sidecar(at, isAsked, isAsked ? asked : reads ? others / reading : 0);
       if (reads && !isAsked) this.reading.push(this.consul.agents[at]?.name ?? "");
-      this.time.after(this.#random() * 1_000, () => void run(isAsked, readAfterMs));
+      this.time.after(this.#random() * 1_000, () => void run(readAfterMs));
     }
   }
 
@@ -252,26 +263,28 @@ export class SimulatedCluster {
    * Builds a sidecar and returns the function that runs it. Its reads count for `weight` nodes, and with 0 it only
    * writes.
    */
-  #sidecar(at: number, weight: number) {
+  #sidecar(at: number, isAsked: boolean, weight: number) {
     const { time: clock } = this;
     const random = this.#random;
     // Real sidecars have link reports a minute after their first write. Without this stagger, all write-only nodes
     // would get theirs at the same moment as the first reading node.
     const linksFromMs = (1 + (at % 100) / 100) * STARTUP_SPREAD_PER_NODE_MS * this.options.nodes;
     const agent = this.consul.agents[at] as ModelConsul["agents"][number];
-    const reader = this.consul.api(agent, weight);
+    const reader = this.consul.api(agent, () => (isAsked && this.#listIntervalMs === undefined ? 1 : weight));
+    const features = weight > 0 ? this.options.features : undefined;
     const sidecar = wiredSidecar({
       number: at + 1,
       clock,
       random,
       settings: weight > 0 ? {} : { measureIntervalMs: WRITER_MEASURE_INTERVAL_MS * (1 + random()) },
-      consul: { forReading: reader, forPublishing: this.consul.api(agent) },
+      consul: { forReading: isAsked ? withSlowLists(reader, clock) : reader, forPublishing: this.consul.api(agent) },
       prober: fakeProber(clock, (key, reachedMs) => {
         const slowLink = this.#slowLinks.get(agent.name);
         if (slowLink === undefined) return this.#fateOf(agent.name, this.#names.get(key), reachedMs);
         return (atMs) =>
           key === slowLink.peerKey && slowLink.sinceMs <= atMs && atMs < slowLink.untilMs ? "late" : undefined;
       }),
+      createFeatures: features,
       measure: this.#measurementsOf(agent.name),
       linksToSign: (own) => (weight > 0 ? (this.#links = own) : clock.monoMs() < linksFromMs ? [] : this.#links),
       onChangeWritten: () => {
@@ -281,15 +294,21 @@ export class SimulatedCluster {
     });
     this.#names.set(sidecar.key, agent.name);
     if (weight > 0) this.#probing.set(agent.name, sidecar.probing);
+    if (isAsked) this.hasIncidentWriter = sidecar.isIncidentWriter;
     const measureCoordinate = async () => {
       for (; ; await clock.sleep(15_000)) await readCoordinate(reader, agent.name);
     };
-    const read = () => Promise.all([...READER_LOOPS.map(sidecar.run), measureCoordinate()]);
+    const poll = async () => {
+      if (features === undefined) return;
+      if (!isAsked) await clock.sleep(WRITER_HEAD_START_MS);
+      await Promise.all([...POLLING_LOOPS, ...(isAsked ? INCIDENT_WRITER_LOOPS : [])].map(sidecar.run));
+    };
+    const read = () => Promise.all([...READER_LOOPS.map(sidecar.run), measureCoordinate(), poll()]);
     const ask = async () => {
       for (; ; await clock.sleep(this.#listIntervalMs ?? 1_000))
         if (this.#listIntervalMs !== undefined) this.#recordListing(await sidecar.view.list());
     };
-    return async (isAsked: boolean, readAfterMs: number) => {
+    return async (readAfterMs: number) => {
       await sidecar.publishFirst();
       const loops = [sidecar.run("publisher")];
       if (weight > 0) loops.push(clock.sleep(readAfterMs).then(read));
@@ -317,6 +336,14 @@ export class SimulatedCluster {
       };
     };
   }
+}
+
+/**
+ * Makes each list of KV entries take a millisecond. The pause between two reads of all states begins when a read ends,
+ * so a real incident writer just misses the round in which an instant one would read again.
+ */
+function withSlowLists(api: ConsulApi, clock: Clock): ConsulApi {
+  return { ...api, kvList: (...args) => clock.sleep(1).then(() => api.kvList(...args)) };
 }
 
 /**

@@ -3,6 +3,7 @@
  * Consul, the prober, the disk and the host.
  */
 import { hash } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import type { ConsulConnection } from "../../src/agents/consul/connect.js";
 import { BEACON, type Purpose, signRecord, STATE, type Verified } from "../../src/beacon/records/envelope.js";
@@ -11,6 +12,7 @@ import type { RecordHeader, SignedLinkReport } from "../../src/beacon/records/re
 import { ibrl } from "../../src/proto/messages.js";
 import { Backoff } from "../../src/runtime/limits/backoff.js";
 import type { Clock } from "../../src/runtime/clock.js";
+import { type Loops, reconcileLoops } from "../../src/runtime/loops.js";
 import type { CoreSettings } from "../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../src/settings.js";
 import type { FileSystem } from "../../src/sidecar/disk/atomic-file.js";
@@ -27,6 +29,7 @@ import { Self } from "../../src/sidecar/self/self.js";
 import { createView } from "../../src/sidecar/view/create.js";
 import { createWatch } from "../../src/sidecar/watch/create.js";
 import { identity } from "./records.js";
+import type { wiredFeatures } from "./wired-features.js";
 import { TELEMETRY, wiredProbe } from "./wired-probe.js";
 
 export interface SidecarModel {
@@ -43,6 +46,8 @@ export interface SidecarModel {
   linksToSign: (own: readonly SignedLinkReport[]) => readonly SignedLinkReport[];
   /** The sidecar has written its state to KV before the usual time, because the state had changed. */
   onChangeWritten: () => void;
+  /** Without this, the sidecar has only the loops of the core. */
+  createFeatures?: typeof wiredFeatures | undefined;
 }
 
 const nothing = (): void => {};
@@ -60,6 +65,7 @@ export function wiredSidecar(model: SidecarModel) {
   const { clock, prober } = model;
   // The signal never aborts. Each sidecar has its own, because a shared one would collect a listener for every sleep.
   const { signal } = new AbortController();
+  setMaxListeners(0, signal);
   const telemetry = new PublishTelemetry(runtime, agents.consulHealth.health);
   telemetry.measured = nothing; // It reads the size of each record, which would make the signer sign them all.
   telemetry.wrote = (target, outcome, _error, why) => {
@@ -74,6 +80,7 @@ export function wiredSidecar(model: SidecarModel) {
     { watch, probe, remoteNodes: () => [], keepsAllLinks: () => false, signal },
     (views) => [...views],
   );
+  const features = model.createFeatures?.({ ...context, watch, probe, view, diagnosis });
   const stateFields = () => {
     const { links: own = [], observations: _, ...fields } = probe.stateFields();
     const links = model.linksToSign(own);
@@ -96,11 +103,18 @@ export function wiredSidecar(model: SidecarModel) {
       createSigner: () => deferredSigner(self, clock),
     },
   );
-  const loops = { ...watch.loops, ...probe.loops, ...publishing.loops };
+  const loops: Loops = {
+    ...watch.loops,
+    ...probe.loops,
+    ...publishing.loops,
+    ...reconcileLoops(publishing.reconcilers, clock, agents.consulHealth.health),
+    ...features?.loops,
+  };
   return {
     key: self.key,
     probing: probe.probing,
     view,
+    isIncidentWriter: () => features?.isWriter() === true,
     publishFirst: () => publishing.publishFirst(signal),
     /** Runs the product's loop of this name for ever. */
     run: async (name: string): Promise<unknown> => {
