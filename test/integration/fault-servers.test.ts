@@ -200,7 +200,7 @@ test("Consul without quorum: every output reports it, the log has one line per c
   const before = (await writes(survivor, "kv")) ?? Number.NaN;
   const [text, json] = await Promise.all([cli(survivor, "list"), cli(halted, "metrics", "--json", "--strict")]);
   // The first line gains this advice once gossip has called both servers failed, which can be before or after now.
-  const advice = ` Start Consul on ${halted.name} and ${dead.name}. If it is already running, check the network in between.`;
+  const advice = ` Start Consul on ${halted.name} and ${dead.name}. If Consul is already running there, check the network between the servers.`;
   expect(text.stdout.replace(advice, "")).toMatch(
     /^No Consul leader has been reachable since .* ago\)\.\nConsul cannot report which nodes are alive\./,
   );

@@ -305,7 +305,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       const advertiser = "Nomad's server on host-1 answers at its node's address, but advertises a different one";
       const reportNames = async () => {
         const report = (await host(3).run("cluster", "report")).stdout.replace(/\s+/g, " ");
-        expect(report).toContain("host-4 routes host-5 to its own bridge pods0.");
+        expect(report).toContain("host-4 routes traffic for host-5 to its local bridge pods0.");
         expect(report).toContain(advertiser);
         expect(shown("report", report)).not.toContain("cables");
       };

@@ -97,7 +97,7 @@ step("the ranks follow a failover to a replica", async () => {
 });
 
 step("a host behind a firewall is not measured, raises no alarm, and needs a label", async () => {
-  await lab.expectStatus(/Watched without a sidecar: node-6 and node-7\. Not measured: node-8/);
+  await lab.expectStatus(/Probed by other nodes \(no sidecar\): node-6 and node-7\. Not measured: node-8/);
   report(await lab.run("hypercore cluster metrics --consul"));
   await promote(HIDDEN);
   const { code, stderr } = await lab.attempt("hypercore policy put near-hidden --near primary.orders");

@@ -152,7 +152,7 @@ step("after Sentinel's failover, the dry run records the move that its twin make
     }, WAIT);
   const [move, record] = [await firstMoveOf("twin"), await firstMoveOf("dry")];
   expect(await shown(printedBlock("follow-ranks.md", "sh", "--since 7d"))).toContain(
-    "would move off to follow the ranks",
+    "would move work to a better rank",
   );
   const causeOf = ({ reason }: LedgerAction) => reason.replace(/^.*group web\. /, "");
   expect([move, record]).toMatchObject([

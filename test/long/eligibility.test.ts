@@ -196,7 +196,7 @@ describe("--nomad-eligibility on", () => {
     const env = cluster.environment();
     const { stdout } = await runCli(["cluster", "faults", victim.name], env);
     expect(stdout).toMatch(
-      new RegExp(`${victim.name} +moved off +Allocation.*\\n.* +made ineligible +${victim.name} `),
+      new RegExp(`${victim.name} +moved an allocation +Allocation.*\\n.* +made ineligible +${victim.name} `),
     );
     const json = await runCli(["cluster", "faults", "--consul", "--json"], env);
     expect(JSON.parse(json.stdout)).toMatchObject({ actions: [{ what: "moved" }, { what: "ineligible" }] });

@@ -200,7 +200,7 @@ describe("jobs with the blocks of near-db", () => {
     }, PATIENTLY);
     expect(fewestHealthy).toBeGreaterThanOrEqual(2);
     expect([await idsOf("single"), await idsOf("plain")]).toEqual([before.single, before.plain]);
-    expect((await reader().run("cluster", "faults")).stdout).toContain("moved off to follow the ranks");
+    expect((await reader().run("cluster", "faults")).stdout).toContain("moved work to a better rank");
   });
 
   step("leave a node that loses packets", async () => {

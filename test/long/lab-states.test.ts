@@ -192,7 +192,7 @@ test("status line: a cut-off node reports that nobody responds, and the others r
   await expectStatusLine("Four nodes and Consul do not answer.", [five]);
   const top = await five.json<{ verdict: OutputSnapshot["verdict"] }>("cluster", "top");
   expect(top).toHaveProperty("verdict");
-  expect(top.verdict.proof).toMatch(/^They disappeared together at .*, which suggests a network partition\./);
+  expect(top.verdict.proof).toMatch(/^The nodes disappeared together at .*, which suggests a network partition\./);
   expect(top.verdict.advice).toBe("No other node answers: check host-5's own network first.");
 }, 300_000);
 

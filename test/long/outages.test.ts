@@ -150,7 +150,9 @@ test(
     rmSync(rebuilt.sidecar.stateFolder, { recursive: true });
     await rebuilt.heal();
     await rebuilt.start();
-    await expectMessage(/^FIRING.*host-4 is back with a new key[^]*First compare the key.*trust allow host-4=KEY/);
+    await expectMessage(
+      /^FIRING.*host-4 is back with a new signing key[^]*First compare the key.*trust allow host-4=KEY/,
+    );
     await sleep(45_000);
 
     const { publicKey } = await rebuilt.json<{ publicKey: string }>(
@@ -298,7 +300,7 @@ describe("with Nomad as a service on each host", () => {
       const deadClient = /^degraded: The Nomad client on host-3 is down.*not a network problem/;
       for (const line of [await lineOn(reader), await lineOn(crashed), await lineFromConsul(reader)])
         expect(line).toMatch(deadClient);
-      expect((await reader.run("cluster", "top")).stdout).toContain("host-4: drained, and gone");
+      expect((await reader.run("cluster", "top")).stdout).toContain("host-4: drained and offline");
       expect((await faultsOn(reader)).map(({ text }) => text)).toEqual(["The Nomad client on host-3 is down."]);
       expect(texts()).toEqual([]);
 
@@ -381,7 +383,7 @@ testUnless(whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "cur
       await sleep(12_000);
       killNode(join(lab.cluster.folder, "node-3"), FOLDER_PREFIX);
       await soon(async () =>
-        expect(await top()).toMatch(/^The Nomad client on node-2 is down.*node-3: drained, and gone/),
+        expect(await top()).toMatch(/^The Nomad client on node-2 is down.*node-3: drained and offline/),
       );
       const { faults } = JSON.parse(await lab.run("hypercore cluster faults --json")) as { faults: ListedFault[] };
       expect(faults.filter(({ nodes }) => nodes.includes("node-3") && nodes.length === 1)).toEqual([]);

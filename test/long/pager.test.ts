@@ -47,7 +47,7 @@ test(
   async () => {
     lab.webhook.refuse("node-1");
     await cutLink(1, 2);
-    await heard(/^FIRING.*has refused a message/);
+    await heard(/^FIRING.*rejected the full text/);
     lab.webhook.refuse(undefined);
     await repair(lab.hosts(1, 2));
     expect((await heard(/^RESOLVED/)).id).toBe(lab.webhook.posts()[0]?.id);

@@ -114,7 +114,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     words: words("has a bad path", "have bad paths", "had a bad path", "bad path"),
     figuresText: ({ shareRatio = 0, lossRatio }) =>
       `${percentText(shareRatio)} of the flows ${lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`}`,
-    cure: ({ where }) => `Check the bond or the equal-cost routes ${where}: one member is bad.`,
+    cure: ({ where }) => `Check the bond or the equal-cost routes ${where}: one of the parallel paths is faulty.`,
   },
   "probe-port": {
     codes: {},
@@ -236,7 +236,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: DEAD_LINK,
     release02: "disputed",
     words: words("has disputed measurements", "have disputed measurements", "was disputed", "contradicted"),
-    figuresText: () => "the two ends of the link disagree about the same packets",
+    figuresText: () => "the two nodes report different results for the same probes",
   },
   "not-publishing": {
     codes: {},
@@ -244,7 +244,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: [],
     release02: "no-answer",
     words: cutOffWords("Consul"),
-    figuresText: () => "no new record",
+    figuresText: () => "no new results in Consul",
     cure: ({ node }) =>
       `Check the connection from ${node} to Consul's servers (TCP 8300 by default), then its sidecar's Consul token, log and clock.`,
   },

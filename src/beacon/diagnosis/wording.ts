@@ -122,14 +122,14 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
   const { kind, scope, level, nodes, worst, hint, counters = [] } = finding;
   if (hint?.type === "busy")
     return level === "bad"
-      ? `${busyText(hint.node, hint)} Limit this traffic. IBRL tolerates the delay that it causes for only ten minutes, once an hour.`
-      : `No action is needed if this traffic on ${hint.node} is expected. The delay counts as bad after ten minutes.`;
+      ? `${busyText(hint.node, hint)} Limit this traffic. IBRL tolerates delay from heavy traffic for only ten minutes, once an hour.`
+      : `No action is needed if this traffic on ${hint.node} is expected. After ten minutes, IBRL reports the delay as a fault.`;
   if (hint?.type === "gap") return gapWords(hint).cure;
   if (hint?.type === "quorum")
-    return `${failureToleranceText(nodes, hint.failureTolerance)} Start it, or add another server.`;
+    return `${failureToleranceText(nodes, hint.failureTolerance)} Start that server, or add another one.`;
   if (hint?.type === "server") return unreachedServerAdvice("Nomad", hint);
   if (hint?.type === "unknown-sender")
-    return `Probes reach ${hint.node} from ${hint.address}, which is not a node of the cluster. Configure that gateway to preserve source addresses.`;
+    return `Probes reach ${hint.node} from ${hint.address}, which is not a cluster node. Configure that NAT gateway to preserve source addresses.`;
   if (hint?.type === "replies-blocked")
     return "Probes arrive, but their replies do not. Allow UDP from the probe port (8862 by default) too: see --probe-source-ports.";
   const host = subject ?? nodes[0];
@@ -140,7 +140,7 @@ function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: A
       link: [ofLink, `Check the path ${ofLink}: cables, switches, routes.`],
       boundary: [
         "between the groups",
-        "Check the uplinks and routes between these groups. Their nodes are not at fault.",
+        "Check the uplinks and routes between these groups. The nodes themselves are fine.",
       ],
       cluster: ["of the network", "Check what all links have in common: switches, routes, uplinks."],
     } as const
@@ -163,7 +163,7 @@ function boundarySideText({ label, nodes }: BoundarySide): string {
 }
 
 export const STALLED_NODE_NOTE =
-  "The sidecar stalls, so Consul's tags and Nomad's metadata have no latency or loss for this node. Check its CPU load.";
+  "The sidecar stalls, so it publishes no latency or loss in Consul's tags and Nomad's metadata. Check this node's CPU load.";
 
 /** Returns `zone c` for the name `c`, and does not repeat the word for a name such as `zone-c`. */
 export function labelText(type: string, name: string): string {

@@ -24,7 +24,7 @@ export function conditionWords(condition: NodeCondition, names: string, count = 
     "cut-off": {
       now: `${names} ${is} cut off`,
       past: `${names} was cut off`,
-      cure: `Check the network between this side and ${names}, then anything that they share, such as power.`,
+      cure: `Check the network path to ${names}, then anything that the unreachable nodes share, such as power.`,
     },
     silent: {
       now: `${names} ${does} not answer`,

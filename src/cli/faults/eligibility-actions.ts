@@ -25,7 +25,7 @@ export class EligibilityActions {
     } catch (error) {
       this.#report = undefined;
       const problem = printable(errorMessage(error));
-      this.problem = `Cannot read whether --nomad-eligibility has acted: ${problem}`;
+      this.problem = `Cannot read which changes IBRL has made in Nomad (--nomad-eligibility): ${problem}`;
     }
   }
 

@@ -43,7 +43,7 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
       condition === undefined || causeWordsOf(finding) !== undefined
         ? adviceText(finding)
         : causesText(finding.counters ?? []),
-    "Signed by": `${signer.node} (${signer.beaconId})${signer.isTrusted ? "" : ", which is not the key of a trusted node now"}`,
+    "Signed by": `${signer.node} (${signer.beaconId})${signer.isTrusted ? "" : ", whose key is not currently trusted"}`,
   };
   return [
     `Incident ${id}: ${incidentText(incident)}`,

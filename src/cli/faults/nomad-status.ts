@@ -6,11 +6,11 @@ import { printable } from "../terminal/printable.js";
 const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]> = new Map([
   ["ineligible", ["made ineligible", "would make ineligible"]],
   ["eligible", ["made eligible", "would make eligible"]],
-  ["moved", ["moved off", "would move off"]],
-  ["followed", ["moved off to follow the ranks", "would move off to follow the ranks"]],
+  ["moved", ["moved an allocation", "would move an allocation"]],
+  ["followed", ["moved work to a better rank", "would move work to a better rank"]],
   ["left-to-operator", ["left to the operator", "would leave to the operator"]],
   ["stays-eligible", ["left eligible", "would leave eligible"]],
-  ["stays", ["did not move off", "would not move off"]],
+  ["stays", ["moved no allocation", "would move no allocation"]],
 ]);
 
 const MAX_DECLINED_LINES = 5;
@@ -26,7 +26,7 @@ export function nomadStatusLines({ leader, mode, ineligible, declined }: NomadSt
   const more = declined.length - MAX_DECLINED_LINES;
   return [
     leader === null
-      ? "Nomad: no placement leader is known. Without one, no node becomes eligible again."
+      ? "Nomad: no placement leader was found. Without one, the nodes that IBRL made ineligible stay ineligible."
       : `Nomad: ${leader} is the placement leader${mode === null ? "" : `, with --nomad-eligibility ${mode}`}.`,
     ...ineligible.map(
       ({ node, sinceMs, reason, isDryRun }) =>
@@ -36,9 +36,11 @@ export function nomadStatusLines({ leader, mode, ineligible, declined }: NomadSt
       .slice(0, MAX_DECLINED_LINES)
       .map(({ node, what, reason }) =>
         what === "stays-eligible"
-          ? `${node} is bad, but stays eligible: ${reason}`
+          ? `${node} has a network fault, but stays eligible: ${reason}`
           : `Allocations stay on ${node}: ${reason}`,
       ),
-    ...(more > 0 ? [`The leader has declined ${more} more changes. See \`hypercore cluster faults\`.`] : []),
+    ...(more > 0
+      ? [`The placement leader decided against ${more} more changes in Nomad. See \`hypercore cluster faults\`.`]
+      : []),
   ].map(printable);
 }

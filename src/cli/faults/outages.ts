@@ -87,7 +87,11 @@ export function nodeFaultLines(nodes: readonly NodeView[], nowMs: number): strin
   });
   if (away.length === 0) return [];
   const others = away.length - MAX_NODES_NAMED;
-  return [...away.slice(0, MAX_NODES_NAMED), ...(others > 0 ? [`${others} more nodes are marked below.`] : []), ""];
+  return [
+    ...away.slice(0, MAX_NODES_NAMED),
+    ...(others > 0 ? [`${others} more nodes with problems are marked below.`] : []),
+    "",
+  ];
 }
 
 /**
@@ -107,7 +111,7 @@ export function nodeWarnings(nodes: readonly NodeView[]): string[] {
   return [...untrusted, ...invalidKnownDateWarnings(nodes)];
 }
 
-export const INVALID_KNOWN_DATE_WARNING = `its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD`;
+export const INVALID_KNOWN_DATE_WARNING = `the node's "known" key in Consul KV, which acknowledges its fault, is ignored: the value must be a date as YYYY-MM-DD`;
 
 export function invalidKnownDateWarnings(nodes: readonly NodeView[]): string[] {
   return nodes
@@ -143,9 +147,11 @@ export function nodeFaultWords({ what, agentAnswers, agentCause, isDrained }: No
   text: string;
   short?: string;
 } {
-  if (isDrained) return { text: "drained, and gone", short: "drained" };
+  if (isDrained) return { text: "drained and offline", short: "drained" };
   if (agentCause === "frozen") return { text: "Consul agent not responding", short: "agent hangs" };
-  return agentAnswers ? { text: "failed in Consul with a running agent", short: "no gossip" } : NODE_FAULT_TEXTS[what];
+  return agentAnswers
+    ? { text: "running, but marked as failed in Consul", short: "no gossip" }
+    : NODE_FAULT_TEXTS[what];
 }
 
 /** Returns a text such as "down since 09:12:40 UTC (2 min ago)", or undefined if no fault is known. */

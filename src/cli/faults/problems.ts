@@ -193,10 +193,10 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   if (good <= 0 || findings.some(({ kind, hint }) => kind === "too-busy" || hint?.type === "all-overdue"))
     return undefined;
   if (silencedLinks.length > 0) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} good.`;
-  if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} known to be good.`;
+  if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} confirmed as good.`;
   const isAll = named + missed.length + refused.length === 0;
   if (good === 1) return `The ${isAll ? "only" : "other"} link is good.`;
-  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", including those of these two nodes" : ""}.`;
+  return `${isAll ? "All" : "The other"} ${good} links are good${named > 0 ? ", including both nodes' other links" : ""}.`;
 }
 
 export function lostHostsWords(condition: NodeCondition, hosts: readonly { node: string }[]) {
@@ -220,8 +220,8 @@ export function presentFaultText({ finding, condition, silence }: Fault): string
 
 function partitionText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
   const atMs = Math.min(...hosts.map(({ silentSinceMs, sinceMs }) => sinceMs ?? silentSinceMs ?? Infinity));
-  const when = atMs === Infinity ? "are all gone" : `disappeared together at ${formatUtcTime(atMs, nowMs)} UTC`;
-  return `They ${when}, which suggests a network partition.`;
+  const when = atMs === Infinity ? "are all unreachable" : `disappeared together at ${formatUtcTime(atMs, nowMs)} UTC`;
+  return `The nodes ${when}, which suggests a network partition.`;
 }
 
 function notReturnedText(hosts: readonly UnresponsiveHost[], nowMs: number): string {
@@ -278,7 +278,7 @@ function lostHostsProblem(hosts: Group<UnresponsiveHost>, verdict: ClusterHealth
 function ownNetworkOr(advice: string | undefined, { isolated, reached }: ClusterHealth): Problem["cure"] {
   if (isolated === undefined) return () => advice;
   return reached > 1
-    ? () => `Check ${isolated}'s own network first: all its links are bad, and it cannot read its peers' records.`
+    ? () => `Check ${isolated}'s own network first: all its links are bad, and it cannot read the other nodes' results.`
     : (order) => `No other node answers: check ${isolated}'s own network ${order}.`;
 }
 
@@ -346,7 +346,7 @@ function outageProblem(
   );
   if (first === undefined || areAllKnownDead) {
     const oldest = formatDuration(Math.max(...verdict.silent.map(({ forMs }) => forMs)));
-    const age = verdict.reached > 0 ? `Other values are up to ${oldest} old.` : undefined;
+    const age = verdict.reached > 0 ? `Other nodes' values are up to ${oldest} old.` : undefined;
     // A server that autopilot has removed has no vote, so its return would not end the outage.
     const removed = lost.map(({ node }) => node).filter((node) => !downServers?.includes(node));
     const before = removed.length > 0 ? `${listText(removed)} had already failed earlier.` : undefined;
@@ -370,7 +370,7 @@ function outageProblem(
     proof: [
       (isPartition ? partitionText : lostSinceText)(lost, nowMs),
       downServers === undefined
-        ? `${consul}, so it cannot confirm that ${isOne ? "it is" : "they are"} down.`
+        ? `${consul}, so it cannot confirm that ${isOne ? "the node is" : "the nodes are"} down.`
         : `${consul}: ${lostQuorumWords(downServers).clause}.`,
       reachedText(verdict),
       otherLinksText(verdict),
@@ -396,7 +396,7 @@ function refusedHostsProblem(verdict: ClusterHealth): Problem {
   return {
     level: "bad",
     text: `${hostsText(refused)} ${is} not trusted.`,
-    proof: [`${their} records in Consul are rejected: ${reasons}.`, otherLinksText(verdict)],
+    proof: [`${their} signed results in Consul are rejected: ${reasons}.`, otherLinksText(verdict)],
     cure: () => TRUST_LIST_ADVICE,
   };
 }

@@ -43,23 +43,32 @@ const CLOCK_SKEW_MS = 15_000;
 /** For each kind whose name does not explain it, this says what was seen, and what that rules out. */
 const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: string }>> = {
   "some-paths": {
-    seen: "Whether a flow passes depends on its source port, as if one of several parallel routes or cables were broken.",
-    ruledOut: "An outage of the whole connection or of a node: flows from other source ports pass.",
+    seen: "Traffic gets through from some source ports but not from others, which suggests that one of several parallel routes or cables is broken.",
+    ruledOut: "An outage of the whole connection or of a node: traffic from other source ports gets through.",
   },
   "no-answer": { seen: "No UDP test packet gets a reply." },
   "probe-port": { seen: "No UDP test packet gets a reply.", ruledOut: "An outage of the node: it accepts TCP." },
-  "new-flows": { seen: "Flows from new source ports fail.", ruledOut: "A broken link: an established flow passes." },
+  "new-flows": {
+    seen: "Traffic from new source ports does not get through.",
+    ruledOut: "A broken link: established flows still work.",
+  },
   loss: {
     seen: "Some of the small UDP test packets are lost.",
     ruledOut: "An MTU problem: the lost packets are small.",
   },
-  "large-packets": { seen: "Large UDP test packets are lost.", ruledOut: "General loss: small packets fare better." },
-  tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP passes." },
-  "consul-port": {
-    seen: "Its gossip port (8301 by default) is closed.",
-    ruledOut: "A broken link: test packets pass.",
+  "large-packets": {
+    seen: "Large UDP test packets are lost.",
+    ruledOut: "General packet loss: small packets are lost less often.",
   },
-  "not-publishing": { seen: "Its results do not reach Consul.", ruledOut: "An outage of the node: it still responds." },
+  tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP gets through." },
+  "consul-port": {
+    seen: "Consul's gossip port (8301 by default) is closed on this node.",
+    ruledOut: "A broken link: test packets get through.",
+  },
+  "not-publishing": {
+    seen: "The node's measurements do not reach Consul.",
+    ruledOut: "An outage of the node: it still responds.",
+  },
   "nomad-servers": { seen: "Nomad is the job scheduler. Each node must be able to reach its servers over TCP." },
   flapping: { seen: "The link repeatedly loses all packets for a few seconds." },
   slow: { seen: "The round-trip time is far above its usual value." },
@@ -67,8 +76,8 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
 };
 
 const RULED_OUT_BY_SCOPE: Partial<Record<Finding["scope"], string>> = {
-  host: "A fault of the whole network: the node's peers do not have this fault among themselves.",
-  boundary: "A fault of a single node: it affects several links between the two groups.",
+  host: "A fault of the whole network: the links between the other nodes do not have this fault.",
+  boundary: "A fault of a single node: several links between the two groups are affected.",
 };
 
 export function reportText(inputs: ReportInputs, terminalColumns = Infinity): string {
@@ -88,7 +97,7 @@ export function reportText(inputs: ReportInputs, terminalColumns = Infinity): st
   return [
     ["NETWORK REPORT", ...wrapWords(printable(`Written at ${timeText(nowMs)} about ${cluster}.`), columns)].join("\n"),
     ...(sections.length > 0 ? sections : [section("NO FAULT IS KNOWN", { State: [`${suspect} ${proof}`, basis] })]),
-    ...(more > 0 ? [`This page leaves out ${pluralize(more, "further fault")}.`] : []),
+    ...(more > 0 ? [`This report omits ${pluralize(more, "further fault")}.`] : []),
     section("HOW IT WAS MEASURED", methodRows(inputs)),
   ].join("\n\n");
 }
@@ -129,16 +138,14 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
       incident && worst?.kind === "loss" && lossBasisText(incident),
-      worst?.kind === "some-paths" && "The share is a rough estimate from a sample of flows.",
+      worst?.kind === "some-paths" && "The percentage of affected flows is a rough estimate, based on a sample.",
       causeWordsOf(finding)?.proof,
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,
     ],
     Counters: isOfAgent ? [] : counterLines(finding, named),
     Hops: traces.flatMap((trace) => [
-      lastHopText(named(trace.node), trace) ?? `From ${named(trace.node)}, no hop is known.`,
-      ...[`Tested towards ${named(trace.peer)} at ${timeText(trace.atMs)}`, ...traceLines(trace)].map(
-        (one) => `- ${one}`,
-      ),
+      lastHopText(named(trace.node), trace) ?? `A traceroute from ${named(trace.node)} found no hops.`,
+      ...[`Traced to ${named(trace.peer)} at ${timeText(trace.atMs)}`, ...traceLines(trace)].map((one) => `- ${one}`),
     ]),
     "Ruled out": [
       isOfAgent ? "An outage of the machine: it still responds." : ruledOut,
@@ -152,7 +159,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
 function lossBasisText({ finding: { worst, links } }: Incident): string {
   if (worst?.isEarly !== false)
     return "This figure may be based on only a few packets, so the real loss may be far lower.";
-  return `${links > 1 ? "This is the mean of the faulty links. " : ""}The loss was this high for a minute or more.`;
+  return `${links > 1 ? "This figure is the average over the faulty links. " : ""}The loss was this high for a minute or more.`;
 }
 
 function lastRoutersText({ traces = [] }: Finding): string | false {
@@ -182,7 +189,9 @@ function whenText(times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutSh
   if (sinceMs === undefined) return "The start time is unknown. The fault is ongoing.";
   const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, during which it occurred ${occurrences} times` : ""}`;
   if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). The fault is ongoing.`;
-  const end = isCutShort ? "The measurement ended then, and no recovery was seen." : "The fault has ended.";
+  const end = isCutShort
+    ? "Monitoring stopped at that time, so the fault may have lasted longer."
+    : "The fault has ended.";
   return `From ${timeText(sinceMs)} to ${timeText(untilMs)} (${span}). ${end}`;
 }
 
@@ -190,7 +199,9 @@ function directionLines({ worst }: Finding, named: (node: string) => string): st
   if (worst === undefined) return [];
   const { kind, from, to, forwardLossRatio, backwardLossRatio } = worst;
   if (forwardLossRatio === undefined || backwardLossRatio === undefined)
-    return ["loss", "some-paths", "no-answer"].includes(kind) ? ["This counts round trips, not each direction."] : [];
+    return ["loss", "some-paths", "no-answer"].includes(kind)
+      ? ["Loss is measured per round trip, so its direction is unknown."]
+      : [];
   return [
     `Loss from ${named(from.name)} to ${named(to.name)}: ${percentText(forwardLossRatio)}`,
     `Loss from ${named(to.name)} to ${named(from.name)}: ${percentText(backwardLossRatio)}`,
@@ -198,7 +209,7 @@ function directionLines({ worst }: Finding, named: (node: string) => string): st
 }
 
 function counterLines({ counters = [], worst }: Finding, named: (node: string) => string): (string | undefined)[] {
-  if (counters.length === 0) return worst === undefined ? [] : ["The kernel's error counters are unknown."];
+  if (counters.length === 0) return worst === undefined ? [] : ["The kernel's error counters are not available."];
   const risen = counters.flatMap(({ node, causes }) =>
     causes.map((cause) => {
       const { fact } = causeWords(named(node), cause);
@@ -243,16 +254,14 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default, each link is tested with one packet per " +
         "second, with 112 bytes of payload. Times come from the nodes' clocks. The addresses shown are the current ones.",
       mtu !== undefined &&
-        `Further tests use changing source ports (each is a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
+        `Further tests use varying source ports (this report calls each one a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
       faults.some(({ finding }) => finding.counters) &&
         "Counters come from the nodes' Linux kernels. A counter is listed if it rose much faster than usual during the fault.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
-        "Hops come from traceroute with the ports of one flow. The target does not answer it, so even a passing flow " +
+        "Hops come from a traceroute that uses the ports of one flow. The target node does not answer traceroute, so even a working flow " +
           "ends at the last router. A * marks a hop that does not answer.",
     ],
-    "Not tested": [
-      "Bandwidth, the ports of applications, containers' bridges, overlay networks and other datacenters.",
-    ],
+    "Not tested": ["Bandwidth, application ports, container bridges, overlay networks and other datacenters."],
   };
 }
 

@@ -187,7 +187,7 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   if (verdict.areLinksDenied)
     return {
       text: "The links were not checked.",
-      proof: ["The Consul token has no permission to read them."],
+      proof: ["The Consul token may not read the measurements."],
       advice: [],
     };
   if (verdict.hasNoSidecar)
@@ -241,10 +241,10 @@ function statementOnWaitingLinks(verdict: ClusterHealth): Statement {
     text: `Still measuring: ${measured} of ${all} ${measured === 1 ? "has" : "have"} results.`,
     proof:
       measured === 0
-        ? [`They need 20 probes each${wait}.`]
+        ? [`Each link needs 20 probes${wait}.`]
         : [
-            silencedLinks.length > 0 ? undefined : measured === 1 ? "It is good." : `All ${measured} are good.`,
-            names && `${names} ${unlinked.length === 1 ? "has" : "have"} no link yet.`,
+            silencedLinks.length > 0 ? undefined : measured === 1 ? "That link is good." : `All ${measured} are good.`,
+            names && `${names} ${unlinked.length === 1 ? "has" : "have"} no measured link yet.`,
             `The others need 20 probes each${wait}.`,
           ],
     advice: ["Nothing to do yet."],
@@ -256,7 +256,7 @@ function statementOnEndedFault({ finding, sinceMs, untilMs }: EndedFault, nowMs:
   if (becameUsual === true)
     return {
       text: `${locationText(finding)} has been slow for a day.`,
-      proof: [`From now on, ${timeText(rttUs)} counts as its usual round trip.`],
+      proof: [`From now on, ${timeText(rttUs)} counts as its normal round-trip time.`],
       advice: ["No action is needed if that change was intended."],
     };
   const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
@@ -372,7 +372,7 @@ function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): s
 function silencedText({ faults }: ClusterHealth): string {
   const silenced = faults.filter(({ silence }) => silence !== undefined);
   return silenced.length > 2
-    ? `${silenced.length} faults are silenced or known: \`hypercore cluster faults\` lists them.`
+    ? `${silenced.length} faults are silenced or acknowledged: \`hypercore cluster faults\` lists them.`
     : joinSentences(silenced.map(presentFaultText));
 }
 
@@ -388,7 +388,7 @@ function watchedHostsTexts({ watchedHosts = [] }: ClusterHealth): Sentences {
   const measured = hostsText(watchedHosts.filter(({ isMeasured }) => isMeasured));
   const hidden = hostsText(watchedHosts.filter(({ isMeasured }) => !isMeasured));
   return [
-    measured && `Watched without a sidecar: ${measured}.`,
+    measured && `Probed by other nodes (no sidecar): ${measured}.`,
     hidden && `Not measured: ${hidden}, because no sidecar can reach the gossip port there.`,
   ];
 }

@@ -183,8 +183,8 @@ export class Lease {
     if (isWriter === this.#isWriter) return;
     this.#isWriter = isWriter;
     if (isWriter) this.term += 1;
-    if (isWriter) logger.info({}, "writing the incidents");
-    else logger.info({ writer: other?.node }, "another sidecar writes the incidents");
+    if (isWriter) logger.info({}, "this sidecar now records the cluster's incidents");
+    else logger.info({ writer: other?.node }, "another sidecar records the cluster's incidents");
   }
 
   #refused(): number {
@@ -192,9 +192,9 @@ export class Lease {
       this.deps.logger.warn(
         {
           prefix: INCIDENTS_PREFIX,
-          advice: "Update the token's policy from `hypercore acl render`, or use --no-incidents.",
+          advice: "Update the token's ACL policy to the one that `hypercore acl render` prints, or use --no-incidents.",
         },
-        "this sidecar cannot store incidents or send notifications, because its token may not write them",
+        "this sidecar cannot store incidents or send notifications, because its Consul token has no write permission for incidents",
       );
     [this.#isRefused, this.#isWriter, this.isHeldByOther] = [true, false, true];
     return RETRY_AFTER_REFUSAL_MS;

@@ -7,11 +7,11 @@ export function createIncidentMetrics(registry: Registry) {
   return {
     isIncidentWriter: gauge(
       "hypercore_ibrl_incident_writer",
-      "1 while this sidecar records the cluster's incidents, and otherwise 0. There is no sample with --no-incidents.",
+      "1 while this sidecar records the cluster's incidents, and otherwise 0. Absent with --no-incidents.",
     ),
     unsentAge: gauge(
       "hypercore_ibrl_notification_unsent_age_seconds",
-      "Age of the oldest message that this sidecar has to send, or 0 if there is none. There is no sample without a webhook.",
+      "Age of the oldest notification that this sidecar has yet to send, or 0 if there is none. Absent if no webhook is configured.",
     ),
   };
 }

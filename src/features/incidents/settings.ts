@@ -13,19 +13,19 @@ export const NOTIFY_SETTINGS = [
   incidentSetting(
     "notify-url",
     "text",
-    "Webhook that gets a POST when an incident becomes bad and when it ends, such as one of Slack or Mattermost.",
+    "Webhook URL, such as a Slack or Mattermost one. It gets a POST when an incident reaches the level `bad` and when the incident ends.",
     { secret: true },
   ),
   incidentSetting(
     "notify-url-file",
     // The check of a `path` would quote a URL that is given by mistake.
     "text",
-    "File with the webhook URL for notifications. If it is not empty, it overrides IBRL_NOTIFY_URL.",
+    "File with the webhook URL for notifications. Unless the file is empty, it overrides IBRL_NOTIFY_URL.",
   ),
   incidentSetting(
     "notify-format",
     "choice",
-    "Body of a notification: `full` or `slack` for Slack, Mattermost and programs, `text` for Google Chat, `discord` or `teams`.",
+    "Format of notifications: `full` or `slack` for Slack, Mattermost and your own programs, `text` for Google Chat, `discord` for Discord, `teams` for Teams.",
     { default: "full", choices: NOTIFY_FORMATS },
   ),
 ] as const;

@@ -153,7 +153,7 @@ export class Writer {
     if (this.#leftOut.length === 0 || clock.monoMs() - this.#leftOutLoggedAtMs < LEFT_OUT_LOG_INTERVAL_MS) return;
     this.#leftOutLoggedAtMs = clock.monoMs();
     const fields = { faults: this.#leftOut.length, first: this.#leftOut.slice(0, 5).map(faultText) };
-    logger.warn(fields, "some faults have no incident, because they exceed a limit");
+    logger.warn(fields, "some faults are not recorded as incidents, because too many incidents are open");
   }
 
   #withOutbox(incident: Incident): Incident {

@@ -64,7 +64,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: UNREACHED,
     text: "NODE advertises ADDRESS, but receives no gossip at that address.",
     past: "NODE received no gossip at ADDRESS",
-    proof: "It can reach its peers, but its packets come from a different address.",
+    proof: "The node reaches its peers, but its packets come from a different address.",
     cure:
       `If that address is wrong, ${SET_ADDRESS}. If it is correct (behind NAT, for example), forward the gossip port for UDP and TCP. ` +
       "`ip route get ADDRESS` on another node shows the route.",
@@ -76,7 +76,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: ["no-answer"],
     text: "The Consul agent on NODE has a different gossip key.",
     past: "The Consul agent on NODE had a different gossip key",
-    proof: "WITNESS receives its messages, but they do not match the cluster's encryption settings.",
+    proof: "WITNESS receives that agent's gossip, but it does not match the cluster's encryption settings.",
     cure: "Stop that agent, set `encrypt` to the cluster's key, delete serf/local.keyring in its data directory, and start it again.",
   },
   certificate: {
@@ -85,7 +85,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: ["not-publishing"],
     text: "Consul's servers reject the certificate of NODE.",
     past: "Consul's servers rejected the certificate of NODE",
-    proof: "Its connections reach the RPC port of WITNESS.",
+    proof: "The agent can connect to the RPC port of WITNESS.",
     cure: "Renew the agent's certificate on NODE. `openssl verify -CAfile CA_FILE CERT_FILE` says what is wrong with it.",
   },
   "disk-full": {
@@ -103,7 +103,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     explains: ["not-publishing"],
     text: "Raft replication to the Consul server NODE is failing.",
     past: "Raft replication to the Consul server NODE failed",
-    proof: "It is alive in gossip, but the leader WITNESS cannot replicate to it.",
+    proof: "The server is alive in gossip, but the leader WITNESS cannot replicate to it.",
     cure:
       "Do not stop any other server. Open the RPC port of NODE (TCP 8300 by default) to all servers, or check its " +
       "certificate and its disk. `hypercore doctor` on WITNESS shows whether the port is open.",
@@ -132,9 +132,9 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     kind: "no-answer",
     onlyExplains: true,
     explains: ["no-answer"],
-    text: "NODE is down, and WITNESS has its address now.",
+    text: "NODE is down, and WITNESS now uses the same address.",
     past: "NODE was down",
-    proof: "Both have ADDRESS in Consul.",
+    proof: "Consul lists both nodes at ADDRESS.",
     cure: "If NODE is gone for good, run `hypercore cluster retire NODE`.",
   },
 };
@@ -148,7 +148,7 @@ export function agentWords({ cause, node, address, witness }: Omit<AgentHint, "t
 }
 
 const JOIN_CURE =
-  "Check its retry_join and its gossip key (`encrypt`), and that the servers are running with their gossip port open. " +
+  "Check the agent's retry_join and gossip key (`encrypt`), and that the servers are running with their gossip port open. " +
   "The agent's log shows the cause. A wrong key appears there as a decryption error.";
 
 /**

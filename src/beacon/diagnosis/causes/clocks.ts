@@ -93,7 +93,7 @@ export function clockWords({ scope, nodes }: Place, { offsetMs }: ClockHint): Ca
   return {
     text: isOfNode ? `The clock of ${names} is ${offset}.` : `The clocks of ${names} differ by ${size}.`,
     past: isOfNode ? `The clock of ${names} was ${offset}` : `The clocks of ${names} differed by ${size}`,
-    proof: "Nodes whose clocks differ reject each other's records and probes.",
+    proof: "Sidecars whose clocks differ reject each other's results and probes.",
     cure: `Synchronize the time on ${names}, for example with \`timedatectl set-ntp true\`.`,
   };
 }

@@ -19,13 +19,13 @@ export const NO_WRITES_CURE =
 /** A stolen token can cause a new key too, so no command that accepts it may come before the comparison. */
 export function newKeyWords(node: string): CauseWords {
   return {
-    text: `${node} is back with a new key.`,
+    text: `${node} is back with a new signing key.`,
     past: `The new key of ${node} was refused`,
-    proof: "Its records are refused until you accept the key.",
+    proof: "Its measurements are rejected until you accept the key.",
     cure:
       `First compare the key from \`hypercore identity show\` on ${node}, or from its sidecar's log, with the key that ` +
       "`hypercore trust list` shows on another node. " +
-      `If they match, run \`hypercore trust allow ${node}=KEY\` (without an operator key, use the command in that list). ` +
+      `If they match, run \`hypercore trust allow ${node}=KEY\` (if you have no operator key to sign with, run the command that \`trust list\` prints). ` +
       `If they differ, replace the Consul token of ${node}, because another host is using it. ` +
       "If new machines often reuse old names, turn on the sidecars' setting `allow-name-reuse`.",
   };
@@ -35,7 +35,7 @@ export function nomadClientWords(node: string): CauseWords {
   return {
     text: `The Nomad client on ${node} is down.`,
     past: `The Nomad client on ${node} was down`,
-    proof: "The sidecar on the same host cannot reach it, so this is not a network problem.",
+    proof: "The sidecar on the same host cannot reach Nomad, so this is not a network problem.",
     cure: `Start Nomad on ${node}, and check its log. If Nomad was removed on purpose, restart the sidecar there.`,
   };
 }
@@ -43,7 +43,7 @@ export function nomadClientWords(node: string): CauseWords {
 export const ALL_OVERDUE_WORDS: CauseWords = {
   text: "All nodes have stopped publishing measurements.",
   past: "No node published measurements",
-  proof: "Consul still serves reads, but no node has updated its record.",
+  proof: "Consul still serves reads, but no sidecar has written new results.",
   cure:
     "The sidecars' Consul token may have been revoked: `hypercore install` replaces it. " +
     "If `consul kv put` fails too, check the disks of Consul's servers. Otherwise check this host's clock.",

@@ -87,7 +87,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
         /\b(?:bw_in|bw_out|pps|conntrack)_allowance_exceeded: (\d+)/g,
       );
     },
-    text: "DEVICE of NODE has exceeded the cloud's network allowance with COUNT packets",
+    text: "DEVICE of NODE has had COUNT packets exceed the cloud's network allowance",
     cure: "Choose a larger instance type. `ethtool -S DEVICE` shows which allowance was exceeded.",
   },
   {
@@ -133,7 +133,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
       // A clash of two flows, as in a NAT without free ports, counts as both `drop` and `insert_failed`.
       return dropped && Math.max(0, dropped - (sum(columns(table, ["insert_failed"], 16)) ?? 0));
     },
-    text: "NODE has dropped COUNT flows from its full connection table",
+    text: "NODE has dropped COUNT flows because its conntrack table was full",
     cure: "Raise net.netfilter.nf_conntrack_max.",
   },
   {
@@ -161,7 +161,7 @@ export const COUNTER_SOURCES: readonly CounterSource[] = [
       return sum(tables.flatMap((table) => columns(table, ["table_fulls"], 16)));
     },
     text: "NODE has found its neighbour table full COUNT times",
-    cure: "Raise net.ipv4.neigh.default.gc_thresh3, and the same for IPv6.",
+    cure: "Raise net.ipv4.neigh.default.gc_thresh3 and its IPv6 counterpart.",
   },
 ];
 

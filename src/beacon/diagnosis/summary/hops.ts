@@ -36,11 +36,11 @@ export function endsEarly({ failing, passing }: PathTrace): boolean {
 /** Returns a sentence on the last hop that answered, or undefined if none did. `from` names the node that traced. */
 export function lastHopText(from: string, trace: PathTrace): string | undefined {
   const { failing, peer, bridge } = trace;
-  if (bridge !== undefined) return `${from} routes ${peer} to its own bridge ${bridge}.`;
+  if (bridge !== undefined) return `${from} routes traffic for ${peer} to its local bridge ${bridge}.`;
   const last = failing?.hops.at(-1);
   if (failing === undefined || last === undefined) return undefined;
   const hop = `${last} (hop ${failing.hops.length})`;
-  if (failing.isRejected === true) return `From ${from}, a firewall at ${hop} rejects a failing flow.`;
+  if (failing.isRejected === true) return `From ${from}, the traced flow is rejected by a firewall at ${hop}.`;
   return endsEarly(trace)
     ? `From ${from}, the last hop that answers on a failing flow is ${hop}.`
     : `From ${from}, failing and working flows both reach ${hop}, so packets are lost after that hop or on the return path.`;

@@ -17,7 +17,7 @@ type Words = Record<"text" | "proof" | "fix" | "resolvedText", string>;
 
 export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Words>> = {
   "replacement-failed": ({ names, count, oldest, since }) => ({
-    text: `A replacement has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
+    text: `A replacement allocation has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
     proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.`,
     fix:
       "Find the allocation with `hypercore cluster explain`, and fix the failing check that it reports, " +
@@ -29,13 +29,13 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     text: `IBRL cannot move ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
     proof: `A move of ${oldest} has been blocked ${since}. ${asSentence(reason)}`,
     fix: "Run `hypercore cluster explain` to see what blocks each job. If a permission was removed, `hypercore install` restores it.",
-    resolvedText: "Moves are no longer blocked by unreadable health checks or refused API calls.",
+    resolvedText: "Unreadable health checks or refused API calls no longer keep IBRL from moving allocations.",
   }),
   "ranks-frozen": ({ names, count, oldest, since, reason }) => ({
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
-    proof: `The leader has been unable to update the ranks of ${oldest} ${since}: ${asSentence(reason)}`,
-    fix: "Once you fix that cause, jobs follow the policy again. If the policy is unused, remove it with `hypercore policy remove`.",
-    resolvedText: "The frozen ranks are current again, or their policy is no longer in use.",
+    proof: `The placement leader has been unable to rank the clients for ${oldest} ${since}: ${asSentence(reason)}`,
+    fix: "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove`.",
+    resolvedText: "The clients' ranks are being updated again, or their placement policy is no longer in use.",
   }),
   "clients-waiting": ({ names, count, oldest, since }) => ({
     text: `${count === 1 ? "1 new Nomad client has" : `${count} new Nomad clients have`} no sidecar: ${names}.`,
@@ -50,14 +50,14 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
       allocation === ""
         ? "Nomad has not placed a sidecar there. Run `hypercore install`, which creates a missing volume or reports what prevents the placement."
         : `\`nomad alloc status ${allocation}\` shows why. ` +
-          "If the download fails, restore the file, or run `hypercore install` with another `--url`.",
-    resolvedText: "Sidecars are no longer reported as failing to start.",
+          "If the sidecar's download fails, restore the file at its URL, or run `hypercore install` with another `--url`.",
+    resolvedText: "No Nomad client reports a sidecar that fails to start any more.",
   }),
   "certificate-expiring": ({ names, count, oldest, sinceMs, reason: flags }) => ({
-    text: `${count === 1 ? "1 certificate" : `${count} certificates`} of the install must be renewed: ${names}.`,
+    text: `${count === 1 ? "1 certificate" : `${count} certificates`} that IBRL uses must be renewed: ${names}.`,
     proof: `Connections that need ${oldest} stop working at ${new Date(sinceMs).toISOString().slice(0, 16).replace("T", " ")} UTC.`,
     fix: `Run \`hypercore install${flags && ` ${flags}`}\`.`,
-    resolvedText: "The install's certificates no longer need to be renewed.",
+    resolvedText: "The certificates that IBRL uses no longer need to be renewed.",
   }),
 };
 

@@ -72,7 +72,7 @@ function noLeaderFailure(
   { sinceMs, reporter, problem }: NonNullable<WatchdogReports["noLeader"]>,
   nowMs: number,
 ): OwnFailure {
-  const proof = `${reporter} has not seen a leader ${formatSinceUtc(sinceMs, nowMs)}, so ranks are not updated and no allocations are moved.`;
+  const proof = `${reporter} has not seen a leader ${formatSinceUtc(sinceMs, nowMs)}, so clients are not ranked and no allocations are moved.`;
   return {
     id: "no-placement-leader",
     kind: "no-placement-leader",
@@ -85,7 +85,7 @@ function noLeaderFailure(
 }
 
 export function leaderProblemText({ host, isController, isRefused, error }: LeaderProblem): string {
-  const who = `${isController ? "controller" : "placer"}${host === "" ? "" : ` on ${host}`}`;
+  const who = `${isController ? "controller" : "placement sidecar"}${host === "" ? "" : ` on ${host}`}`;
   return isRefused
     ? `The Nomad token of the ${who} was revoked, or is missing a permission (${error}).`
     : `The ${who} could not read Nomad (${error}).`;
@@ -97,13 +97,13 @@ export function noLeaderFix(problem: LeaderProblem | undefined): string {
     return (
       "Run `hypercore install`, which starts stopped controllers and replaces a revoked Consul token. " +
       "`nomad job status hypercore-ibrl-controller` shows their state. " +
-      "If you use placers, start a sidecar with --enable-placement."
+      "If you run no controllers, start a sidecar with --enable-placement."
     );
   if (!problem.isRefused)
     return "Check Nomad's agent on that node with `nomad node status`, and the servers with `nomad server members`.";
   return problem.isController
     ? "Run `hypercore install`, which replaces the token."
-    : "Give the placer a valid NOMAD_TOKEN, and restart it.";
+    : "Give that sidecar a valid NOMAD_TOKEN, and restart it.";
 }
 
 function evictionFailure({ job, count, first }: Eviction): OwnFailure {
@@ -114,7 +114,7 @@ function evictionFailure({ job, count, first }: Eviction): OwnFailure {
     kind: "sidecar-evicted",
     nodes: first,
     text: `Nomad has evicted the ${sidecars} to make room for ${evictor}.`,
-    proof: "A client without a sidecar is not measured, and gets the worst rank.",
+    proof: "A client without a sidecar is not measured, so it ranks last for placement.",
     fix:
       "Free the memory, CPU or port that both jobs need, and run `hypercore install`. " +
       "To leave a client without a sidecar, add it to `--exclude`.",

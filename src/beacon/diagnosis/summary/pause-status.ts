@@ -13,5 +13,5 @@ export function pauseText({ untilMs, isConfirmed }: PauseStatus, nowMs: number):
   return isConfirmed
     ? `Moves are paused ${until}. \`hypercore cluster resume\` ends the pause.`
     : `Warning: no placement leader has confirmed the pause ${until}, so allocations may still move. ` +
-        "A leader of release 0.8 or earlier ignores a pause. `hypercore cluster leader` shows the leader.";
+        "A leader that runs IBRL 0.8 or earlier ignores pauses. `hypercore cluster leader` shows the leader.";
 }

@@ -31,7 +31,7 @@ export function lostQuorumWords(servers: readonly string[]): { clause: string; c
   return {
     clause:
       servers.length === 1 ? `the server ${names} is down or cut off` : `the servers ${names} are down or cut off`,
-    cure: `Start Consul on ${names}. If it is already running, check the network in between.`,
+    cure: `Start Consul on ${names}. If Consul is already running there, check the network between the servers.`,
   };
 }
 

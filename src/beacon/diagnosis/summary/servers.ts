@@ -28,9 +28,9 @@ export function unreachedServerAdvice(service: "Consul" | "Nomad", server: Omit<
   const { name, address, port, failure, advertiser } = server;
   const cure = {
     blocked: `Open TCP ${port} in the firewalls on the path.`,
-    rejected: `If \`ping ${address}\` works, open TCP ${port} in that firewall.`,
+    rejected: `If \`ping ${address}\` works, a firewall is the cause: open TCP ${port} in it.`,
     refused: `Check that the server is running, and that no firewall rejects TCP ${port}.`,
-    stalled: "Look for a stateful firewall that sees only one direction.",
+    stalled: "Look for a stateful firewall that sees only one direction of the traffic.",
   }[failure];
   const where = `${name === undefined ? "" : `${name} `}at ${endpointText(server)}`;
   const advice = service === "Nomad" && name === undefined ? nomadAddressAdvice(address, advertiser, cure) : cure;

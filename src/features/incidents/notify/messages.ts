@@ -81,7 +81,7 @@ export function shorterForms(original: Message): [textOnly: Message, nameless: M
   const { incidents: _, ...whole } = original;
   const { status, sender: node, datacenter } = whole;
   const from = { node, datacenter: datacenter ?? undefined };
-  const text = `${heading(status, from)} The webhook has refused a message. ${DETAILS}`;
+  const text = `${heading(status, from)} The webhook rejected the full text of this notification. ${DETAILS}`;
   return [
     { ...whole, finding: null, text: shortText(whole) },
     message({ id: "summary", status, finding: null }, from, [text]),
@@ -108,7 +108,9 @@ export function incidentMessage(due: DueMessage, from: Sender, nowMs: number): M
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
     noRecoveryText(due),
-    status === "resolved" && untilMs === undefined && incident.level !== "bad" ? "It is only degraded now." : "",
+    status === "resolved" && untilMs === undefined && incident.level !== "bad"
+      ? "The fault has eased from bad to degraded."
+      : "",
     `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
   return message({ id, status, finding: findingJson(incident) }, from, lines);
@@ -131,10 +133,10 @@ function noRecoveryText(due: DueMessage): string {
 }
 
 function whyNoRecovery({ finding, condition }: Incident): string {
-  if (finding.hint?.type === "quorum") return "the server was replaced or retired, or a day has passed";
+  if (finding.hint?.type === "quorum") return "the server was replaced or retired, or has been gone for a day";
   return condition === "down" || condition === "cut-off"
     ? "the node is no longer monitored, for example because it was removed from Consul or Nomad"
-    : "its links are not probed any more";
+    : "the affected links are no longer probed";
 }
 
 function adviceOn({ finding, condition }: Incident): string {
@@ -234,7 +236,7 @@ function unreachedWords(node: string, since: string, downServers: readonly strin
   return {
     firing: `${node} has been unable to reach Consul ${since}${quorum ? `: ${quorum.clause}` : ""}.`,
     resolved: `${node} can reach Consul again.`,
-    advice: `${node} sends the notifications. If no other node can reach Consul either, faults are not reported.`,
+    advice: `${node} is the node that sends notifications. If no other node can reach Consul either, faults are not reported.`,
     cure:
       quorum?.cure ??
       `Run hypercore cluster top on ${node} to see the cause. ` +
@@ -244,7 +246,9 @@ function unreachedWords(node: string, since: string, downServers: readonly strin
 
 function noWritesWords(node: string, since: string, leader: string | undefined) {
   const state =
-    leader === undefined ? "It has a leader, and serves reads." : `Its leader is ${leader}, and reads still work.`;
+    leader === undefined
+      ? "Consul has a leader, and reads still work."
+      : `Consul's leader is ${leader}, and reads still work.`;
   return {
     firing: `Consul has not accepted any writes from ${node} ${since}.`,
     resolved: "Consul accepts writes again.",

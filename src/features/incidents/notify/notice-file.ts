@@ -39,7 +39,10 @@ export class NoticeFile {
     try {
       return readDocument(join(this.deps.stateDir, NOTICE_FILE), openNotices) ?? [];
     } catch (error) {
-      this.deps.logger.warn({ err: error }, "could not read which notifications await their resolution");
+      this.deps.logger.warn(
+        { err: error },
+        "could not read the list of alerts that still need a resolved notification",
+      );
       return [];
     }
   }
@@ -56,7 +59,10 @@ export class NoticeFile {
     try {
       writeDocument(join(this.deps.stateDir, NOTICE_FILE), { open });
     } catch (error) {
-      this.deps.logger.warn({ err: error }, "could not save which notifications await their resolution");
+      this.deps.logger.warn(
+        { err: error },
+        "could not save the list of alerts that still need a resolved notification",
+      );
     }
   }
 }

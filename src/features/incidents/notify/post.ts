@@ -15,10 +15,10 @@ const POST_TIMEOUT_MS = 10_000;
 const REASONS_BY_ERRNO: Partial<Record<string, string>> = {
   ECONNREFUSED: "connection refused",
   ECONNRESET: "connection closed",
-  ENOTFOUND: "its name is not in DNS",
+  ENOTFOUND: "host name not found in DNS",
   EAI_AGAIN: "DNS does not respond",
-  EPROTO: "its port does not speak TLS, or no version of it that this node accepts",
-  ERR_TLS_CERT_ALTNAME_INVALID: "its certificate is for another name",
+  EPROTO: "the port does not use TLS, or only a TLS version that this node rejects",
+  ERR_TLS_CERT_ALTNAME_INVALID: "its certificate is for a different host name",
   CERT_HAS_EXPIRED: "its certificate has expired",
 };
 /** These statuses can be about the body. A web application firewall refuses one with 403 or 406. */
@@ -67,16 +67,16 @@ export function statusError(status: number, retryAfter = "", who = "The webhook"
 }
 
 function adviceOn(status: number): string {
-  if (status < 400) return "Use the URL that it redirects to.";
-  if (status === 413) return "The message is too large for it.";
+  if (status < 400) return "Use the URL that the webhook redirects to.";
+  if (status === 413) return "The message is too large for the webhook.";
   const isAboutBody = status !== 403 && BODY_STATUSES.includes(status);
-  return isAboutBody ? "It rejected the message body: check --notify-format." : "Check the URL.";
+  return isAboutBody ? "The message body was rejected: check --notify-format." : "Check the URL.";
 }
 
 function proxyError(status: number): WebhookError {
   const advice =
     status === 407
-      ? "Check the user and password in its URL."
+      ? "Check the user name and password in the proxy's URL."
       : "Check that the proxy allows connections to the webhook.";
   return new WebhookError("unreachable", `The proxy responded with status ${status}. ${advice}`, status >= 500);
 }
@@ -104,7 +104,9 @@ async function send(
 
 function unreachable(errno = "no connection", hasProxy: boolean): WebhookError {
   const reason = REASONS_BY_ERRNO[errno] ?? errno;
-  const advice = /CERT|SELF_SIGNED|LEAF/.test(reason) ? " If it has a private CA, set NODE_EXTRA_CA_CERTS." : "";
+  const advice = /CERT|SELF_SIGNED|LEAF/.test(reason)
+    ? " If the webhook uses a private CA, set NODE_EXTRA_CA_CERTS to that CA's file."
+    : "";
   return new WebhookError(
     "unreachable",
     `Cannot reach the webhook${hasProxy ? " through the proxy" : ""} (${reason}).${advice}`,

@@ -47,7 +47,7 @@ const SENTENCES: Record<string, [string, RegExp, RegExp]> = {
   "the line between two halves loses 15 %": [
     "The connection between (host-1, host-2 and 2 more) and (host-5, host-6 and 2 more) loses packets.",
     /16 of 28 links/,
-    /nodes are not at fault/,
+    /nodes themselves are fine/,
   ],
 };
 

@@ -188,7 +188,7 @@ describe("statusLineOf", () => {
       "one bad link",
       { faults: { "1-4": { what: "loss", lossRatio: 0.12, sinceMs: at("02:53:31") } } },
       "node-1 ↔ node-4 loses packets.",
-      "12 % loss since 02:53:31 UTC. The other 9 links are good, including those of these two nodes.",
+      "12 % loss since 02:53:31 UTC. The other 9 links are good, including both nodes' other links.",
       "Check the path between them: cables, switches, routes.",
     ],
     [
@@ -223,14 +223,14 @@ describe("statusLineOf", () => {
         silent: [noLeader("03:06:10")],
       },
       "Two nodes and Consul do not answer.",
-      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, so it cannot confirm that they are down. This sidecar still reaches both other nodes. The other 3 links are good.",
+      "node-2 since 03:04:20 UTC, node-3 since 03:06:02 UTC. Consul has had no leader since 03:06:10 UTC, so it cannot confirm that the nodes are down. This sidecar still reaches both other nodes. The other 3 links are good.",
       "Check these nodes first, then Consul's servers. 1 workload ran there: web.",
     ],
     [
       "only Consul is silent",
       { silent: [noLeader("03:12:13")] },
       "Consul has no leader.",
-      "Since 03:12:13 UTC. This sidecar still reaches all 4 other nodes. Other values are up to 27 s old. All 10 links are good.",
+      "Since 03:12:13 UTC. This sidecar still reaches all 4 other nodes. Other nodes' values are up to 27 s old. All 10 links are good.",
       "Check Consul's servers, their free disk space, and the connection to them (TCP 8300 by default).",
     ],
     [
@@ -283,7 +283,7 @@ describe("statusLineOf", () => {
   test("says that it is still measuring in a new cluster and after a node joins", () => {
     expect(lineFor({ ...cluster(), links: [] })).toMatchObject({
       suspect: "Still measuring: 0 of 10 links have results.",
-      proof: "They need 20 probes each.",
+      proof: "Each link needs 20 probes.",
       look: "wait",
     });
     const four = cluster({ hosts: 4 });
@@ -291,7 +291,7 @@ describe("statusLineOf", () => {
       const { beacon: _, ...node } = host("node-5", { trust });
       expect(lineFor({ ...four, nodes: [...four.nodes, node] })).toMatchObject({
         suspect: "Still measuring: 6 of 10 links have results.",
-        proof: "All 6 are good. node-5 has no link yet. The others need 20 probes each.",
+        proof: "All 6 are good. node-5 has no measured link yet. The others need 20 probes each.",
       });
     }
     expect(lineFor({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
@@ -455,7 +455,7 @@ describe("statusLineOf: nodes that vanish", () => {
     const nodes = { 2: down("02:00:00"), 4: down("03:12:00"), 5: down("03:12:04") };
     const { suspect, advice } = lineFor({ nodes });
     expect(suspect).toBe("node-2 is down. node-4 and node-5 are cut off from here.");
-    expect(advice).toMatch(/^Start node-2\. .* Check the network between this side and node-4 and node-5/);
+    expect(advice).toMatch(/^Start node-2\. .* Check the network path to node-4 and node-5/);
   });
 
   test.each([
@@ -486,8 +486,10 @@ describe("statusLineOf: nodes that vanish", () => {
   test("calls it a partition on the side without Consul's servers too", () => {
     const nodes = { 1: lost("03:12:00"), 2: lost("03:12:00"), 3: lost("03:12:01") };
     expect(lineFor({ nodes, silent: [noLeader("03:12:02")] })).toMatchObject({
-      proof: expect.stringMatching(/^They disappeared together at 03:12:00 UTC, which suggests a network partition\./),
-      advice: expect.stringMatching(/^Check the network between this side and the 3 nodes/),
+      proof: expect.stringMatching(
+        /^The nodes disappeared together at 03:12:00 UTC, which suggests a network partition\./,
+      ),
+      advice: expect.stringMatching(/^Check the network path to the 3 nodes/),
     });
   });
 

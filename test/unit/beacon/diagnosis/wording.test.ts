@@ -18,7 +18,7 @@ describe("adviceText", () => {
 describe("linkIssueText", () => {
   test("explains a disputed link without figures", () => {
     expect(linkIssueText({ kind: "disputed", lossRatio: 0 })).toBe(
-      "the two ends of the link disagree about the same packets",
+      "the two nodes report different results for the same probes",
     );
   });
 });

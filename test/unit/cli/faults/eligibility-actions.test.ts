@@ -57,7 +57,7 @@ describe("EligibilityActions", () => {
       held,
       expect.stringMatching(/^Allocations stay on node-3: Allocation shop-1 of job shop, group web\. .*fewer than 2/),
       expect.stringMatching(/^Allocations stay on node-3: Allocation shop-2 /),
-      expect.stringMatching(/^node-4 is bad, but stays eligible: At most 1 /),
+      expect.stringMatching(/^node-4 has a network fault, but stays eligible: At most 1 /),
     ]);
     expect(list.since(Infinity)?.map(({ what }) => what)).toEqual(["stays-eligible", "stays", "stays", "ineligible"]);
     expect(await lines()).toEqual([expect.stringContaining("no placement leader"), held]);

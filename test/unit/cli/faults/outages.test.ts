@@ -66,7 +66,7 @@ describe("nodeFaultLines", () => {
         Array.from({ length: 8 }, () => dead),
         NOW_MS,
       ).slice(5),
-    ).toEqual(["3 more nodes are marked below.", ""]);
+    ).toEqual(["3 more nodes with problems are marked below.", ""]);
   });
 });
 

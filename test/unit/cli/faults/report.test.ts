@@ -74,7 +74,7 @@ describe("reportDocument", () => {
 
   test.each<[string, PlacedFault[], Partial<NodeState>]>([
     [
-      "node-4 routes node-2 to its own bridge br-7. If that address is on another host, move br-7 to a different subnet.",
+      "node-4 routes traffic for node-2 to its local bridge br-7. If that address is on another host, move br-7 to a different subnet.",
       [["2-4", { what: "no-answer" }]],
       { traces: [{ peer: "node-2", atMs: NOW_MS, port: 8862, failingPorts: [40_001], bridge: "br-7" }] },
     ],
@@ -150,7 +150,7 @@ describe("reportDocument", () => {
     expect(withCauses().words).toContain(
       "Counters No error counter on node-2 rose during the fault (checked: carrier, CRC).",
     );
-    expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are unknown.");
+    expect(reportOn(lossyLink(100, 0)).words).toContain("Counters The kernel's error counters are not available.");
   });
 
   test("names the node that has lost Consul, if only its record is newer than the outage", () => {

@@ -34,12 +34,12 @@ describe("the status line with a watchdog's report", () => {
   });
 
   test.each([
-    ["replacement-failed", "A replacement has failed in 5 jobs", "nomad alloc status"],
+    ["replacement-failed", "A replacement allocation has failed in 5 jobs", "nomad alloc status"],
     ["move-blocked", "IBRL cannot move 5 jobs", "hypercore cluster explain"],
     ["ranks-frozen", "The ranks of 5 policies are frozen", "hypercore policy remove"],
     ["clients-waiting", "5 new Nomad clients have no sidecar", "hypercore install"],
     ["sidecar-missing", "The sidecar does not start on 5 Nomad clients", "Nomad has not placed a sidecar"],
-    ["certificate-expiring", "5 certificates of the install must be renewed", "hypercore install"],
+    ["certificate-expiring", "5 certificates that IBRL uses must be renewed", "hypercore install"],
   ])("shows the notice %s with its count, first names and fix, as degraded but as no fault", (kind, text, fix) => {
     const notices = [{ kind, count: 5, first: ["a", "b", "c"], sinceMs: NOW_MS, reason: "" }];
     expect(statusWith({ notices })).toMatchObject({
@@ -57,7 +57,12 @@ describe("the status line with a watchdog's report", () => {
       reason: "token of the controller on db-1 was revoked",
       fix: "hypercore install",
     },
-    { isController: false, isRefused: true, reason: "token of the placer on db-1 was revoked", fix: "NOMAD_TOKEN" },
+    {
+      isController: false,
+      isRefused: true,
+      reason: "token of the placement sidecar on db-1 was revoked",
+      fix: "NOMAD_TOKEN",
+    },
     {
       isController: true,
       isRefused: false,

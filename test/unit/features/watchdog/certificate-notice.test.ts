@@ -24,7 +24,7 @@ describe("certificateNotice", () => {
     expect([noticeAt(15), noticeAt(13)?.count]).toEqual([undefined, 1]);
     expect(reportedFailures({ notices: [{ ...noticeAt(8)!, kind: "certificate-expiring" }] }, 0)).toMatchObject([
       {
-        text: "2 certificates of the install must be renewed: the client certificate for Consul and the CA of Consul.",
+        text: "2 certificates that IBRL uses must be renewed: the client certificate for Consul and the CA of Consul.",
         proof: expect.stringContaining(`stop working at ${expiry.toISOString().slice(0, 10)}`),
         fix: "Run `hypercore install --client-consul-cert FILE --client-consul-key FILE --client-consul-ca FILE`.",
       },

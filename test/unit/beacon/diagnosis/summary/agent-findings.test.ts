@@ -33,7 +33,7 @@ describe("the findings on Consul's agents", () => {
       [{ 1: ["gossip-key", 3] }, { fault: { what: "agent-down" } }],
     ],
     ["node-3 is down.", [{ 1: ["gossip-key", 3] }, DOWN]],
-    ["node-3 is down, and node-5 has its address now.", [{}, { ...DOWN, address: "192.0.2.5" }]],
+    ["node-3 is down, and node-5 now uses the same address.", [{}, { ...DOWN, address: "192.0.2.5" }]],
     ["All 10 links are good.", [{ 1: ["of-a-later-release", 3] }]],
   ])("give the status line: %s", (text, given) => {
     expect(statusLineOf(clusterHealthOf(inputsOf(...given)), NOW_MS).suspect).toBe(text);

@@ -44,7 +44,7 @@ describe("a host without a sidecar", () => {
   test.each([
     [[0.3, 0.4, 1], /^bad: db, a host of orders, loses packets\..* 3 sidecars lose about 40 %.*\[los/],
     [[1, 1], /^bad: db, a host of orders, does not answer\./],
-    [[0.3], /^good: .* Watched without a sidecar: db\. \[watched\]$/],
+    [[0.3], /^good: .* Probed by other nodes \(no sidecar\): db\. \[watched\]$/],
     [[null, null], /^good: .*\[watched\]$/],
     [[null, null, null, null], /^good: .* Not measured: db, .*\[not measured\]$/],
   ])("with the losses %j has the status %s", (db, text) => expect(shown(cluster({ db }))).toMatch(text));

@@ -237,7 +237,7 @@ describe("Notifier", () => {
     for (const id of ["large", "odd", "next"]) await change(id).then(() => pass(30_000));
     expect(received).toMatchObject([
       { id: "large", finding: null, text: expect.stringContaining("large loses packets") },
-      { id: "summary", status: "firing", text: expect.stringContaining("has refused a message") },
+      { id: "summary", status: "firing", text: expect.stringContaining("rejected the full text") },
       { id: "next", finding: { kind: "loss" } },
     ]);
   });
@@ -346,7 +346,7 @@ describe("Notifier", () => {
     await pass(30_000);
     expect(received.map(({ text }) => text)).toEqual([
       expect.stringMatching(
-        /^FIRING in dc1: Consul has not accepted any writes from node-1 since[^]*Its leader is server-2[^]*disks/,
+        /^FIRING in dc1: Consul has not accepted any writes from node-1 since[^]*Consul's leader is server-2[^]*disks/,
       ),
       "RESOLVED in dc1: Consul accepts writes again.",
     ]);

@@ -147,7 +147,7 @@ describe("postMessage", () => {
   });
 
   test.each([
-    [400, "rejected the message body"],
+    [400, "message body was rejected"],
     [413, "too large"],
     [404, "Check the URL"],
   ])("explains status %i", async (status, advice) => {
@@ -192,7 +192,7 @@ describe("postMessage", () => {
   test("reports a failed connection without the address", async () => {
     const address = await listen(() => {});
     const error = await post(`https://${address}/s3cret`).catch((thrown: unknown) => thrown);
-    expect(error).toMatchObject({ code: "unreachable", message: expect.stringContaining("does not speak TLS") });
+    expect(error).toMatchObject({ code: "unreachable", message: expect.stringContaining("does not use TLS") });
     expect(inspect(error)).not.toMatch(/s3cret|127\.0/);
   });
 });

@@ -53,7 +53,7 @@ describe("warnings", () => {
     const view = verifyNodeMessage(NodeStateResponse.decode(sent.finish()), NOW_MS);
     expect([view.trust, view.detail]).toEqual(["pinned", undefined]);
     expect(nodeWarnings([view])).toEqual([
-      'warning: node-1: its "known" key in Consul KV has no effect: the value must be a date as YYYY-MM-DD',
+      `warning: node-1: the node's "known" key in Consul KV, which acknowledges its fault, is ignored: the value must be a date as YYYY-MM-DD`,
     ]);
   });
 });
