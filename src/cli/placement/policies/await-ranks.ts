@@ -125,7 +125,8 @@ function reasonForTimeout(status: RankStatus | undefined, hash: string): string 
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
   if (status.hash !== hash)
     return (
-      "The placement leader has not confirmed that it uses the policy. " + "Release 0.6 never sends that confirmation."
+      "The placement leader has not confirmed that it uses the policy. " +
+      "A leader that runs release 0.6 never confirms that."
     );
   return [`Nomad does not show the ranks of some clients yet (${status.pendingClients}).`, ...status.warnings].join(
     " ",

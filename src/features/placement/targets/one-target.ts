@@ -3,7 +3,7 @@ import { quoteForShell } from "../../../base/text/shell-word.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 
 export const ONE_TARGET_ADVICE =
-  "IBRL can keep a job near only one service, so choose the service that the job " + "makes the most round trips to.";
+  "IBRL can keep a job near only one service, so choose the service to which the " + "job makes the most round trips.";
 
 const MAX_NAME_LENGTH = 64;
 

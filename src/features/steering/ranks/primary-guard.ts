@@ -38,8 +38,7 @@ export class PrimaryGuard {
 function frozenText(target: Target): string {
   return (
     `${primariesText(target)}. The ranks are frozen, and may still favour the old primary. ` +
-    "Remove the tag from the old primary. If you intend to have several primaries, " +
-    "repeat `hypercore policy put` to accept them."
+    "Remove that host's tag. To accept several primaries, repeat `hypercore policy put`."
   );
 }
 
