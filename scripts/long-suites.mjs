@@ -51,7 +51,7 @@ export const LONG_SUITES = [
   {
     name: "controller-runs",
     purpose:
-      "Plays 200 [generated runs of two controllers](#generated-runs-of-two-controllers). Run it after a change of " +
+      "Plays about 400 [generated runs of two controllers](#generated-runs-of-two-controllers). Run it after a change of " +
       "steering or of the leader's lock.",
     needs: [],
     minutes: 15,
