@@ -134,7 +134,7 @@ step("lowers the rank of a node where nothing starts, and pauses its moves", () 
       await eventually(async () => {
         const text = await explain();
         expect(text).toMatch(/1 allocation is missing\. Allocation \w+ failed on node-3/);
-        expect(text).toContain("Moves for a better rank are paused");
+        expect(text).toContain("Moves to better-ranked nodes are paused");
         report(text);
       }, WAIT);
       await expectRanks(ranksByHost(5, 1, 5, 2, 2));

@@ -58,7 +58,7 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
   },
   "large-packets": {
     seen: "Large UDP test packets are lost.",
-    ruledOut: "General packet loss: small packets are lost less often.",
+    ruledOut: "Loss of packets of all sizes, because small test packets are lost less often than large ones.",
   },
   tcp: { seen: "TCP to Consul's gossip port (8301 by default) fails.", ruledOut: "A broken link: UDP gets through." },
   "consul-port": {

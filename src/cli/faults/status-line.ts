@@ -187,7 +187,7 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   if (verdict.areLinksDenied)
     return {
       text: "The links were not checked.",
-      proof: ["The Consul token may not read the measurements."],
+      proof: ["The Consul token is not allowed to read the measurements."],
       advice: [],
     };
   if (verdict.hasNoSidecar)
@@ -364,7 +364,7 @@ function lastFaultText(last: EndedFault | undefined, nowMs: number): string | un
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {
   const nodes = [...new Set(others.map(({ node }) => node))].map((node) => ({ node }));
-  const ports = `${pluralize(others.length, "other network port")} ${others.length === 1 ? "is" : "are"}`;
+  const ports = `${pluralize(others.length, "other network interface")} ${others.length === 1 ? "is" : "are"}`;
   const more = others.length === 0 ? "" : ` ${ports} slow too, on ${hostsText(nodes)}.`;
   return first && `${slowPortText(first.node, first)}${more}`;
 }

@@ -205,7 +205,7 @@ export default class PolicyPut extends PlainCommand {
       for (const summary of summaries) this.log(steeringText(summary));
     } catch (error) {
       this.logToStderr(
-        `warning: could not read whether the policy steers jobs: ${printable((error as Error).message)}`,
+        `warning: could not determine whether the placement leader ranks the nodes by this policy: ${printable((error as Error).message)}`,
       );
     }
   }

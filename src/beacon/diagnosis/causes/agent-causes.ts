@@ -116,7 +116,7 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     past: "Consul's gossip over UDP failed at NODE",
     proof: "The agent on WITNESS warns that its gossip probes succeed only over TCP.",
     cure:
-      "Allow UDP from and to the gossip port (8301 by default) of NODE. If the agent runs in a container, " +
+      "Allow UDP to and from the gossip port (8301 by default) of NODE. If the agent runs in a container, " +
       "publish that port for UDP too, and look for stale entries in `conntrack -L -p udp`.",
   },
   frozen: {

@@ -64,7 +64,7 @@ async function change<T>(
         error.message += "\nTo make the change in Consul, with your own Consul token, add --consul.";
         throw error;
       }
-      printNote("The local sidecar does not accept this change. Using Consul instead, as with --consul.");
+      printNote("Using Consul instead of the local sidecar for this change, as with --consul.");
       return change({ ...flags, consul: true }, ways);
     }
   });

@@ -114,11 +114,11 @@ const REASONS = {
       `The group's last move did not reach a better node. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
       "The policy's target service keeps failing over. " +
-      `Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+      `Moves to better-ranked nodes are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "dns-name-changing": () =>
-      "The policy's DNS name has pointed to several zones recently. Moves for a better rank wait until its answers settle.",
+      "The policy's DNS name has pointed to several zones recently. Moves to better-ranked nodes wait until its answers settle.",
     "replacement-failed": ({ jobId, untilMs }: { jobId: string; untilMs: number }, nowMs) =>
-      `A replacement in job ${jobId} has failed. Moves for a better rank are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+      `A replacement in job ${jobId} has failed. Moves to better-ranked nodes are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "too-many-replacements": ({ count }: { count: number }) =>
       `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
     "other-replacement": ({ jobId }: { jobId: string }) =>
