@@ -3,10 +3,11 @@ import { execFile } from "node:child_process";
 import { readdir, readFile } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
 import { promisify } from "node:util";
-import { COUNTER_SOURCES, type Kernel } from "../../../beacon/diagnosis/causes/sources.js";
+import { COUNTER_SOURCES } from "../../../beacon/diagnosis/causes/sources.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { DEVICE_RULE } from "../../../base/fields.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
+import { type Kernel, READ_COUNTER } from "./kernel-formats.js";
 
 export interface HostKernel extends Kernel {
   /** Returns no names if the directory is absent or unreadable. */
@@ -100,9 +101,9 @@ async function portsBelow(name: string, kernel: HostKernel): Promise<string[]> {
 /** Returns the counters in the order of their sources. One that is absent or unreadable is left out. */
 export async function readCounters(devices: Devices, gossipPort: number, kernel = LINUX): Promise<CounterValue[]> {
   const places = { port: devices.ports, interface: [devices.name], node: [""] };
-  const values = COUNTER_SOURCES.flatMap(({ name: counter, of, read }) =>
+  const values = COUNTER_SOURCES.flatMap(({ name: counter, of }) =>
     places[of].map(async (device) => {
-      const value = await read(kernel, { device, gossipPort });
+      const value = await READ_COUNTER[counter](kernel, { device, gossipPort });
       return value === undefined ? [] : [{ counter, ...(device !== "" && { device }), value }];
     }),
   );
