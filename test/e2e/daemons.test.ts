@@ -42,7 +42,7 @@ describe.each(["sidecar", "controller"])("hypercore %s", (command) => {
       await eventually(() => expect(log).toContain(`${command} ready`), { timeoutMs: 60_000 });
       expect(log.split("\n").find((line) => line.includes(`${command} ready`))).toContain(`"version":"${version}"`);
       daemon.kill("SIGHUP");
-      await eventually(() => expect(log).toMatch(/"signal":"SIGHUP","msg":"continuing/));
+      await eventually(() => expect(log).toMatch(/"signal":"SIGHUP","msg":"ignoring the signal/));
       const metrics = await fetch(`http://${/"http":"(.+?)"/.exec(log)?.[1]}/metrics`);
       expect(await metrics.text()).toContain(`\nhypercore_ibrl_build_info{version="${version}"} 1\n`);
     } finally {
