@@ -56,8 +56,19 @@ test("policy put: stores a policy that the node's sidecar refuses in Consul, unl
   expect(Object.keys(one.env).filter((name) => name.startsWith("CONSUL_HTTP_"))).toEqual([]);
   const program = join(one.project, "bin/run.js");
   const file = join(one.project, `nomad/policies/${LOW_LATENCY}.json`);
+  // In the shared temporary directory, the command could find another test's `hypercore dev`, and advise its token.
   const put = (name: string, ...flags: string[]) =>
-    one.exec(process.execPath, program, "policy", "put", file, `--name=${name}`, ...flags);
+    one.exec(
+      "env",
+      `TMPDIR=${lab.folder.path}`,
+      process.execPath,
+      program,
+      "policy",
+      "put",
+      file,
+      `--name=${name}`,
+      ...flags,
+    );
   const wrongToken = join(lab.folder.path, "wrong.token");
   writeFileSync(wrongToken, "wrong", { mode: 0o600 });
 
