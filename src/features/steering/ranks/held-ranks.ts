@@ -185,8 +185,8 @@ export class HeldRanks {
     }
     if (scopes.flat().some(({ ranks }) => !ranks.has(this.policy)))
       warnings.push(
-        "Nomad does not show a rank for every client yet, and treats a client without a " +
-          "rank like one with the best rank.",
+        "Nomad does not show a rank for every client yet, " +
+          "and treats a client without a rank like one with the best rank.",
       );
     if (pools < scopes.length)
       warnings.push("Each Nomad datacenter has its own best nodes, so the ranks do not choose between datacenters.");

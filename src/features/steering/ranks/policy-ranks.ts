@@ -157,8 +157,8 @@ export class PolicyRanks {
       const lacksRule = error.name === "ConsulError" && error.code === "permission";
       const advice = lacksRule
         ? [
-            "The placement leader's Consul token needs the ACL policy printed by `hypercore " +
-              "acl render --role services`.",
+            "The placement leader's Consul token needs the ACL policy printed by " +
+              "`hypercore acl render --role services`.",
           ]
         : [];
       return { targets: [], missing: [`Cannot read the policy's target service: ${error.message}.`, ...advice] };
