@@ -15,7 +15,7 @@ import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
-import { ranksByHost } from "../harness/readers.js";
+import { passingNodes, ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { runWebJob } from "../harness/service-caller.js";
 import { taskBlock } from "../harness/zoned-lab.js";
@@ -94,9 +94,9 @@ async function fillNearZone(name: string, allocations: number): Promise<void> {
 
 /** Returns the nodes of the job's serving instances. Rejects if the job lacks one. */
 async function servingNodes(job: string): Promise<string[]> {
-  const serving = await lab.node(0).consul.getJson<{ Node: { Node: string } }[]>(`/v1/health/service/${job}?passing`);
+  const serving = await passingNodes(lab.node(0).consul, job);
   expect(serving).toHaveLength(COUNT);
-  return serving.map(({ Node }) => Node.Node).sort();
+  return serving;
 }
 
 async function deployWithTwoNear(job: typeof SPREAD): Promise<void> {

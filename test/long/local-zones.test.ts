@@ -1,6 +1,7 @@
 /** Runs the commands that `hypercore dev --zones` suggests. The tests continue from one another. */
 import { runCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
+import { passingNodes } from "../harness/readers.js";
 import { RunningDev } from "../harness/running-dev.js";
 
 const TIMEOUT_MS = 600_000;
@@ -14,17 +15,13 @@ beforeAll(async () => {
 }, TIMEOUT_MS);
 afterAll(() => dev.stop(), 60_000);
 
-/** Returns the node of each passing instance. */
-async function nodesOf(service: string, query = ""): Promise<string[]> {
-  const response = await fetch(`${dev.consulUrl}/v1/health/service/${service}?passing${query}`);
-  return ((await response.json()) as { Node: { Node: string } }[]).map(({ Node }) => Node.Node);
-}
+const consul = { getJson: async <T>(path: string) => (await (await fetch(dev.consulUrl + path)).json()) as T };
 
 /** Returns the lowest number of allocations that have served meanwhile. */
 async function untilJobRunsIn(zone: keyof typeof ZONE_NODES): Promise<number> {
   let fewest = Infinity;
   await eventually(async () => {
-    const nodes = await nodesOf("api");
+    const nodes = await passingNodes(consul, "api");
     fewest = Math.min(fewest, nodes.length);
     expect(nodes).toEqual(Array(3).fill(expect.stringMatching(ZONE_NODES[zone])));
   }, FOLLOWING);
@@ -61,8 +58,11 @@ test(
     expect((await failOver()).stdout).toContain("to node-2");
     expect(await failOver()).toMatchObject({ code: 1, stderr: expect.stringContaining("node-4 cannot") as unknown });
     await runCli(["dev", "--start", `${dev.directory}/node-4`]);
-    await eventually(async () => expect(await nodesOf("postgres", "&tag=replica")).toEqual(["node-4"]), FOLLOWING);
-    expect(await nodesOf("postgres", "&tag=primary")).toEqual(["node-2"]);
+    await eventually(
+      async () => expect(await passingNodes(consul, "postgres", "replica")).toEqual(["node-4"]),
+      FOLLOWING,
+    );
+    expect(await passingNodes(consul, "postgres", "primary")).toEqual(["node-2"]);
   },
   TIMEOUT_MS,
 );

@@ -10,7 +10,7 @@ import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
-import { ranksByHost } from "../harness/readers.js";
+import { passingNodes, ranksByHost } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { runWebJob } from "../harness/service-caller.js";
 
@@ -70,11 +70,9 @@ async function putDatabase(zone: "a" | "b"): Promise<void> {
 function expectJobIn(zone: "a" | "b"): Promise<void> {
   return eventually(
     async () => {
-      const instances = await lab
-        .node(0)
-        .consul.getJson<{ Node: { Node: string } }[]>("/v1/health/service/web?passing");
-      expect(instances).toHaveLength(3);
-      expect(instances.filter(({ Node }) => NODES_OF_ZONE[zone].test(Node.Node)).length).toBeGreaterThanOrEqual(2);
+      const nodes = await passingNodes(lab.node(0).consul, "web");
+      expect(nodes).toHaveLength(3);
+      expect(nodes.filter((node) => NODES_OF_ZONE[zone].test(node)).length).toBeGreaterThanOrEqual(2);
     },
     { ...MINUTES, timeoutMs: 900_000 },
   );

@@ -17,6 +17,7 @@ import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.j
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { passingNodes } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
 import { type Caller, runWebJob, startCaller } from "../harness/service-caller.js";
 
@@ -108,10 +109,7 @@ async function expectShareIn(zone: string, min = 0.5, max = 0.75): Promise<void>
     () =>
       Promise.all(
         JOBS.map(async ({ name, count }) => {
-          const serving = await lab
-            .node(0)
-            .consul.getJson<{ Node: { Node: string } }[]>(`/v1/health/service/${name}?passing`);
-          const layout = serving.map(({ Node }) => zoneOf(Node.Node));
+          const layout = (await passingNodes(lab.node(0).consul, name)).map((node) => zoneOf(node));
           const share = layout.filter((one) => one === zone).length / count;
           if (layout.length !== count || share < min || share > max)
             throw new Error(`${name} serves in ${layout.join()}`);
