@@ -68,15 +68,6 @@ export const LONG_SUITES = [
     tests: long("lab-states", "lab-blame"),
   },
   {
-    name: "releases",
-    purpose:
-      "Tests moved, rebuilt, cloned and renamed nodes beside release 0.1, and rotates and replaces a key beside it.",
-    needs: ["root"],
-    minutes: 15,
-    tests: [...long("lab-releases"), "test/integration/keys-and-releases.test.ts"],
-    env: { HYPERCORE_TEST_FIRST_RELEASE: "1" },
-  },
-  {
     name: "restarts",
     purpose: "Restarts nodes, agents and leaders in quick succession, and looks for leaks.",
     needs: [],
@@ -360,7 +351,7 @@ export const LONG_SUITES = [
     name: "servers",
     purpose:
       "Tests dead and leaving Consul servers, a lost quorum and a power cut, on two versions of Consul beside " +
-      "release 0.6.",
+      "the last release.",
     needs: ["root", "micromamba"],
     minutes: 30,
     tests: long("servers"),
@@ -376,7 +367,7 @@ export const LONG_SUITES = [
   },
   {
     name: "pager",
-    purpose: "Tests refused messages, the alert for a dead receiver, and writers of two releases.",
+    purpose: "Tests refused messages, the alert for a dead receiver, and writers of this release and the last one.",
     needs: ["root"],
     minutes: 15,
     tests: long("pager"),
@@ -488,7 +479,7 @@ export const LONG_SUITES = [
   {
     name: "controller",
     purpose:
-      "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer of release 0.7, ranks, a failover, " +
+      "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last release, ranks, a failover, " +
       "and the status line without a leader.",
     needs: [],
     minutes: 10,

@@ -19,7 +19,7 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TEST_CACHE } from "./needs.js";
 import { packagesFor } from "./release-packages.js";
 
-export const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
+const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
 /** Release 0.2 is the last release whose sidecars do not scan links. */
 export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
 /** Release 0.3 is the last release whose sidecars send their scans in bursts. */

@@ -1,25 +1,26 @@
 /**
- * Tests a cluster with mixed releases. host-1 runs an earlier release and host-2 the current code. Both must follow the
- * key of host-3, which changes between these versions.
- *
- * The earlier release is the last one. With HYPERCORE_TEST_FIRST_RELEASE=1, which the long suite `releases` sets,
- * it is release 0.1.
+ * Tests a cluster with mixed releases. host-1 runs the last release and host-2 the current code. Both must get the same
+ * bill, and follow the key of host-3, which changes between these versions.
  */
 import { mkdirSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
+import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject } from "../harness/built-cli.js";
 import { BEACON, readUnverifiedKey } from "../../src/beacon/records/envelope.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
-import { testUnless } from "../harness/needs.js";
+import { missing, testUnless } from "../harness/needs.js";
 import type { ListedState } from "../harness/observe.js";
-import { builtRelease, FIRST_RELEASE, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 
-const EARLIER_RELEASE = process.env["HYPERCORE_TEST_FIRST_RELEASE"] === "1" ? FIRST_RELEASE : LAST_RELEASE;
-const test = testUnless(whyNoLab ?? whyNoRelease(EARLIER_RELEASE));
+const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE));
 const WITHIN = { timeoutMs: 150_000, everyMs: 2_000 };
 const TEST_TIMEOUT_MS = 400_000;
+const USD_PER_GB = 0.05;
+const METER_FLAGS = ["--traffic-meter=nft", "--usage-period=10s", `--beacon-price=${USD_PER_GB}`];
+const PUBLIC_ADDRESS = "203.0.113.4";
+const SINK = `require("net").createServer((socket) => socket.resume()).listen(9)`;
 
 let folder: RunFolder;
 let lab: Lab;
@@ -28,10 +29,11 @@ let released: string;
 
 beforeAll(async () => {
   folder = testRunFolder();
-  released = await builtRelease(folder, EARLIER_RELEASE);
+  released = await builtRelease(folder, LAST_RELEASE);
   lab = await Lab.start(3, {
     before: (host) => {
       host.env["HOME"] = join(folder.path, host.name);
+      host.flags.push(...METER_FLAGS);
       if (host.number !== 2) host.project = released;
     },
   });
@@ -80,10 +82,42 @@ test(
   TEST_TIMEOUT_MS,
 );
 
+test(
+  "cluster usage: the commands of both releases get the same bill from the reports of both",
+  async () => {
+    const { router } = oldOne as Host;
+    await router.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
+    await router.start("sink", process.execPath, "-e", SINK);
+    const usage = (host: Host, ...flags: string[]) =>
+      host.json<UsageDocument>("cluster", "usage", "--by=node", "--remainder", ...flags);
+    // Counting has begun once each node has signed a report.
+    await eventually(async () => expect((await usage(newOne as Host)).rows).toHaveLength(3), WITHIN);
+    const senders = [
+      { host: oldOne as Host, bytes: 60e6 },
+      { host: newOne as Host, bytes: 90e6 },
+    ];
+    for (const { host, bytes } of senders) {
+      await host.space.exec("ip", "route", "add", PUBLIC_ADDRESS, "dev", "eth0");
+      await host.space.exec(process.execPath, "-e", `net.connect(9, "${PUBLIC_ADDRESS}").end(Buffer.alloc(${bytes}))`);
+    }
+    const until = `--until=${new Date().toISOString()}`;
+    await eventually(async () => {
+      const [ofOld, ofNew] = await Promise.all([usage(oldOne as Host, until), usage(newOne as Host, until)]);
+      expect(ofNew).toMatchObject({ rejected: [], broken: [] });
+      expect(ofOld).toMatchObject({ rejected: [], broken: [], rows: ofNew.rows });
+      for (const { host, bytes } of senders) {
+        const { amountUsd } = ofNew.rows.find(({ node }) => node === host.name) ?? {};
+        expect(Number(amountUsd) / ((USD_PER_GB * bytes) / 1e9)).toBeCloseTo(1, 1);
+      }
+    }, WITHIN);
+  },
+  TEST_TIMEOUT_MS,
+);
+
 test.each([
-  ["the earlier release", () => released],
+  ["the last release", () => released],
   ["the current code", builtProject],
-  ["the earlier release again", () => released],
+  ["the last release again", () => released],
 ])(
   "key rotation: a node that switches to %s keeps its key, and both releases follow its rotation",
   async (_, project) => {
@@ -102,7 +136,7 @@ test.each([
 );
 
 test(
-  "update: a node with a new state directory takes over the key of a manual run of the earlier release",
+  "update: a node with a new state directory takes over the key of a manual run of the last release",
   async () => {
     const host = changing as Host;
     const publicKey = await ownKey();

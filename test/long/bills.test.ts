@@ -1,9 +1,7 @@
 /** Sends known numbers of bytes from workloads in bridge and host mode, and checks what they cost. */
-import { execFile } from "node:child_process";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
 import { readStatementsFromStateDir } from "../../src/cli/usage/usage-statements.js";
 import { usageDocument } from "../../src/cli/usage/usage.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
@@ -13,7 +11,6 @@ import { runCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
 import { sidecarOf } from "../harness/observe.js";
-import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
 import { Lab } from "../harness/lab.js";
 import { nomadJob } from "../harness/nomad-job.js";
 
@@ -199,33 +196,6 @@ test(
     const price = candidates.find(({ facts }) => facts.node === "node-3")?.facts.priceMicroUsdPerGb;
     // On node-3, three of the six transfers would cross zones, and one would stay on the node.
     expect(Number(price) / ((3 * 17_000 + 80_000 + 120_000) / 6)).toBeCloseTo(1, 2);
-  },
-  TIMEOUT_MS,
-);
-
-testUnless(notRoot ?? whyNoRelease(RELEASE_0_4))(
-  "cluster usage of release 0.4: verifies the reports, and gets the same amount",
-  async () => {
-    const document = reports("bridged");
-    const file = join(lab.folder.path, "usage.json");
-    writeFileSync(file, JSON.stringify(document));
-    const program = join(await builtRelease(lab.folder, RELEASE_0_4), "bin/run.js");
-    const args = [
-      "cluster",
-      "usage",
-      "bridged",
-      "--json",
-      "--from",
-      file,
-      "--trust",
-      document.statements[0]!.publicKey,
-    ];
-    const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);
-    expect(JSON.parse(stdout)).toMatchObject({
-      rejected: [],
-      broken: [],
-      total: { amountUsd: document.total.amountUsd },
-    });
   },
   TIMEOUT_MS,
 );

@@ -17,7 +17,7 @@ import { libfaketime, Lab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
 import { metric, sidecarOf } from "../harness/observe.js";
 import { dashboardQueries, startPrometheus } from "../harness/prometheus.js";
-import { builtRelease, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { tariffFlags } from "../harness/tariffs.js";
 import { nomadJob } from "../harness/nomad-job.js";
 
@@ -271,13 +271,13 @@ test(
   TIMEOUT_MS,
 );
 
-testUnless(skipReason ?? whyNoRelease(RELEASE_0_5))(
-  "cluster usage of release 0.5: gets the same total for the jobs",
+testUnless(skipReason ?? whyNoRelease(LAST_RELEASE))(
+  "cluster usage of the last release: gets the same total for the jobs",
   async () => {
     const document = usageDocument(onDisk(0), ["workload"], []);
     const file = join(lab.folder.path, "usage.json");
     writeFileSync(file, JSON.stringify(document));
-    const program = join(await builtRelease(lab.folder, RELEASE_0_5), "bin/run.js");
+    const program = join(await builtRelease(lab.folder, LAST_RELEASE), "bin/run.js");
     const args = ["cluster", "usage", "--json", "--from", file, "--trust", document.statements[0]!.publicKey];
     const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);
     const { amountUsd, bytesIn, bytesOut } = document.total;

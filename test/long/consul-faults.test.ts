@@ -13,10 +13,10 @@ import { eventually, quiet, testRunFolder } from "../harness/cluster.js";
 import { drop } from "../harness/lab-faults.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { tempDir } from "../harness/temp-dir.js";
 
-const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_4));
+const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE));
 const TEST_TIMEOUT_MS = 900_000;
 const NAMED_WITHIN_MS = 180_000;
 /** A sidecar that waits for its agent answers its first listing after 8 s. */
@@ -177,7 +177,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   test(
     "dead UDP gossip, another key, an expired certificate and a frozen agent are named",
     async () => {
-      const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), RELEASE_0_4));
+      const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), LAST_RELEASE));
       await start(7);
       // Another sidecar takes the lease for incidents meanwhile, so the old one reads what the new release stores.
       await host(3).sidecar.stop();
@@ -220,7 +220,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
         { timeoutMs: 90_000, everyMs: 10_000 },
       );
       const links = await host(3).run("cluster", "links");
-      expect(shown("links in release 0.4", links.stdout + links.stderr)).toMatch(/^host-1 .*host-4 /m);
+      expect(shown("links in the last release", links.stdout + links.stderr)).toMatch(/^host-1 .*host-4 /m);
     },
     TEST_TIMEOUT_MS,
   );

@@ -29,11 +29,11 @@ import {
 import { securedBy } from "../harness/consul-security.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, LAST_RELEASE, RELEASE_0_7, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
 import { scenario } from "../harness/scenario.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
-const { step } = scenario(whyNoRelease(RELEASE_0_7), 600_000);
+const { step } = scenario(whyNoRelease(RELEASE_0_8) ?? whyNoRelease(LAST_RELEASE), 600_000);
 const PATIENTLY = { timeoutMs: 180_000, everyMs: 1_000 };
 const COST = "cost-optimized";
 const PLACEMENT_FLAGS = [`--nomad-policies=${COST}`, "--job-drivers=raw_exec"];
@@ -158,8 +158,8 @@ afterAll(async () => {
 }, 120_000);
 
 describe("hypercore controller", () => {
-  step("is ready, and waits behind a placer of release 0.7", async () => {
-    released = await builtRelease(folder, RELEASE_0_7);
+  step("is ready, and waits behind a placer of the last release", async () => {
+    released = await builtRelease(folder, LAST_RELEASE);
     cluster = await startTestCluster({ nodes: 4, nomad: true, sidecars: false, secured: securedBy(PLACER_RULES) });
     sidecars = sidecarFlags.map((args, index) => {
       const { name, address, ports, consul, sidecarEnv: env } = node(index);
@@ -241,7 +241,7 @@ describe("hypercore controller", () => {
 
   step("hands the lock to a controller of the last release and back, and each ranks by a new price", async () => {
     const [current, earlier] = await controllersByRole();
-    earlier.project = await builtRelease(folder, LAST_RELEASE);
+    earlier.project = released;
     await earlier.restart();
     for (const [from, to, price, ranks] of [
       [current, earlier, "0.01", "3115"],

@@ -7,11 +7,13 @@ import { whyNoNamespaces } from "../harness/netns.js";
 import { NotifiedCluster } from "../harness/notified-cluster.js";
 import { sidecarOf } from "../harness/observe.js";
 import { startPrometheus } from "../harness/prometheus.js";
-import { builtRelease, RELEASE_0_4, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import type { Received } from "../harness/webhook.js";
 
 const TIMEOUT_MS = 1_200_000;
-const test = testUnless(missing("nft", "curl", "prometheus") ?? whyNoRelease(RELEASE_0_4) ?? (await whyNoNamespaces()));
+const test = testUnless(
+  missing("nft", "curl", "prometheus") ?? whyNoRelease(LAST_RELEASE) ?? (await whyNoNamespaces()),
+);
 let lab: NotifiedCluster;
 
 const soon = <T>(attempt: () => T | Promise<T>) => eventually(attempt, { timeoutMs: 300_000, everyMs: 3_000 });
@@ -82,11 +84,11 @@ test(
 );
 
 test(
-  "pager: writers of this release and of 0.4 read and continue each other's incidents",
+  "pager: writers of this release and of the last one read and continue each other's incidents",
   async () => {
     const current = await lab.writer();
     const old = current === 2 ? 3 : 2;
-    sidecar(old).project = await builtRelease(lab.folder, RELEASE_0_4);
+    sidecar(old).project = await builtRelease(lab.folder, LAST_RELEASE);
     await sidecar(old).restart();
     await drop([lab.hostsExcept(old), lab.hosts(5)]);
     await cutLink(1, 4);

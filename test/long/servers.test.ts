@@ -1,6 +1,6 @@
 /**
  * Takes the usual cluster through the death of a Consul server, planned changes, a lost quorum and a power cut. The last
- * client runs release 0.6.
+ * client runs the last release.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { doctorDocument } from "../../src/cli/doctor/output.js";
@@ -11,10 +11,10 @@ import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, whyNoLab } from "../harness/lab.js";
 import { testUnless } from "../harness/needs.js";
 import { metric } from "../harness/observe.js";
-import { builtRelease, RELEASE_0_6, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { UsualCluster } from "../harness/usual-cluster.js";
 
-const test = testUnless(whyNoLab ?? whyNoRelease(RELEASE_0_6));
+const test = testUnless(whyNoLab ?? whyNoRelease(LAST_RELEASE));
 const TIMEOUT_MS = 840_000;
 /** A message about a dead node is sent within this time. */
 const QUIET_MS = 30_000;
@@ -77,7 +77,7 @@ async function doctor(): Promise<string[]> {
 
 describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
   async function start(servers: number, clients: number, oldHost = servers + clients): Promise<void> {
-    const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), RELEASE_0_6));
+    const old = await (release ??= builtRelease((releaseFolder = testRunFolder()), LAST_RELEASE));
     const before = (host: Host): void => {
       if (host.number === oldHost) host.project = old;
     };
@@ -205,8 +205,6 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
         Host,
         Host,
       ];
-      // Release 0.6 would not record the outage if it were the first to renew the lease.
-      await old.sidecar.stop();
       await powerOff(one, three);
       await expectStatusLine(/^Consul has no leader: the servers host-1 and host-3 are down/);
       await expectMessage(/^FIRING.*the servers host-1 and host-3 are down/);
@@ -216,8 +214,6 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await Promise.all([one.start(), three.start()]);
       await expectMessage(/^RESOLVED.*can reach Consul again/);
       await expectInHistory(/^Consul had no quorum without host-1 and host-3 for /);
-      await old.sidecar.start();
-      await old.sidecar.waitReady();
       await expectNoneDown();
       expect(texts().filter((text) => /host-[123]/.test(text))).toHaveLength(1);
 
@@ -245,7 +241,7 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await expectMessage(/RESOLVED.*host-5 was down/);
       expect(await kv("pins/dc1/host-5")).toContain("host-5");
 
-      // Release 0.6 takes over, and ends the incident that this release has opened.
+      // The last release takes over, and ends the incident that this release has opened.
       four.flags.push("--no-incidents");
       await four.sidecar.restart();
       await two.start();

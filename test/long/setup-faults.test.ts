@@ -1,4 +1,4 @@
-/** Tests mistakes in the set-up of hosts that look like faults of the network, with default settings and beside release 0.6. */
+/** Tests mistakes in the set-up of hosts that look like faults of the network, with default settings and beside the last release. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -14,11 +14,11 @@ import { drop, repair } from "../harness/lab-faults.js";
 import { pageOf } from "../harness/lab-outputs.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_6, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, RELEASE_0_6, whyNoRelease } from "../harness/released.js";
 import { Webhook } from "../harness/webhook.js";
 import { asStored, at, fault, WRITER } from "../unit/features/incidents/some-faults.js";
 
-const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_6));
+const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_6) ?? whyNoRelease(LAST_RELEASE));
 const TEST_TIMEOUT_MS = 840_000;
 const WITHIN = { timeoutMs: 200_000, everyMs: 3_000 };
 const HOLD_CONNECTIONS = `for (let i = 0; i < 70; i++) (function hold() {
@@ -27,13 +27,12 @@ const HOLD_CONNECTIONS = `for (let i = 0; i < 70; i++) (function hold() {
 })();`;
 
 let folder: RunFolder | undefined;
-let release: Promise<string> | undefined;
 afterAll(() => folder?.remove());
 
 test(
   "hand-over: release 0.6 reads, continues and ends the open incidents of a clock and a closed group",
   async () => {
-    const project = await (release ??= builtRelease((folder ??= testRunFolder()), RELEASE_0_6));
+    const project = await builtRelease((folder ??= testRunFolder()), RELEASE_0_6);
     const load = (file: string) => import(join(project, "dist/features/incidents", file));
     const old = { ...(await load("store/documents.js")), ...(await load("tracker.js")) } as typeof documents &
       typeof tracker;
@@ -62,7 +61,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   const host = (number: number): Host => lab.hosts[number - 1] as Host;
   afterEach(() => lab.end(), 60_000);
 
-  /** Creates hosts that run nothing yet. The host `old` has release 0.6, and all others have the webhook. */
+  /** Creates hosts that run nothing yet. The host `old` has the last release. */
   async function create(hosts: number, { old = 0, servers = 1 } = {}): Promise<void> {
     const choice =
       version === "pinned"
@@ -75,8 +74,8 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     webhook = new Webhook(folder.path);
     writeFileSync(urlFile, `${await webhook.start(router)}hook`);
     for (const one of lab.hosts) {
-      if (one.number === old) one.project = await (release ??= builtRelease(folder, RELEASE_0_6));
-      else one.flags.push(`--notify-url-file=${urlFile}`);
+      if (one.number === old) one.project = await builtRelease(folder, LAST_RELEASE);
+      one.flags.push(`--notify-url-file=${urlFile}`);
     }
   }
 
@@ -130,7 +129,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   );
 
   test(
-    "clocks: two nodes get their difference, and a third shows that the one of release 0.6 is ahead",
+    "clocks: two nodes get their difference, and a third shows that the one of the last release is ahead",
     async () => {
       await create(3, { old: 2 });
       host(2).setClock("+7m");
