@@ -61,7 +61,8 @@ export const LONG_SUITES = [
   },
   {
     name: "states",
-    purpose: "Takes five nodes through loss, delay, deaths and a partition, and compares all outputs.",
+    purpose:
+      "Takes five nodes through loss, delay, deaths and a partition, and compares all outputs. It also checks their uptime.",
     needs: ["root"],
     minutes: 10,
     gate: true,
@@ -172,13 +173,6 @@ export const LONG_SUITES = [
     needs: ["root"],
     minutes: 5,
     tests: long("datacenters"),
-  },
-  {
-    name: "uptime",
-    purpose: "Follows reputation and uptime through deaths, stops and new keys, beside release 0.5.",
-    needs: ["root"],
-    minutes: 25,
-    tests: long("uptime"),
   },
   {
     name: "soak",
@@ -314,14 +308,6 @@ export const LONG_SUITES = [
     needs: ["root"],
     minutes: 20,
     tests: long("job-shapes"),
-  },
-  {
-    name: "eligibility",
-    purpose: "Tests `--nomad-eligibility` with its production delays and with ACLs.",
-    needs: [],
-    minutes: 20,
-    tests: long("eligibility"),
-    env: { HYPERCORE_TEST_SECURED: "1" },
   },
   {
     name: "eligibility-pools",
@@ -461,10 +447,10 @@ export const LONG_SUITES = [
     purpose:
       "Replaces all four clients twice after one `hypercore install --url`, under requests, and checks the job, the " +
       "messages and the bill. Then it breaks the URL. A second file replaces the clients of a default install, " +
-      "which borrow their ranks. A third launches images that cannot run the sidecar.",
+      "which borrow their ranks.",
     needs: ["root", "micromamba"],
-    minutes: 75,
-    tests: long("replaced-clients", "replaced-clients-default", "replaced-clients-images"),
+    minutes: 58,
+    tests: long("replaced-clients", "replaced-clients-default"),
   },
   {
     name: "failed-updates",

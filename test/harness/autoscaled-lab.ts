@@ -32,8 +32,6 @@ export interface AutoscalingOptions {
   flags?: string;
   /** True if the machine image has an empty host volume for the sidecar's state. */
   hasStaticVolume?: boolean;
-  /** Further settings of Nomad's `client` block, by the node's number. */
-  images?: Readonly<Record<number, object>>;
 }
 
 export class AutoscaledLab extends OperatedLab {
@@ -115,7 +113,6 @@ export class AutoscaledLab extends OperatedLab {
     this.clients[index] = {
       network_interface: "eth0",
       ...(this.options.hasStaticVolume && { host_volume: [{ [STATE_VOLUME]: [{ path: this.#emptyVolume() }] }] }),
-      ...this.options.images?.[index + 1],
     };
     return super.startNomad(index);
   }

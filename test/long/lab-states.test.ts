@@ -23,6 +23,8 @@ let hosts: [Host, Host, Host, Host, Host];
 const earlyStatusLines = new Set<string>();
 /** host-1 listed these faults of the slow and the lossy node after both were repaired. */
 let repairedFaults: ListedFault[] = [];
+/** host-4 was killed at `fromMs`. Its observers had Consul until `observedUntilMs`, and it was back at `untilMs`. */
+const outage = { fromMs: 0, observedUntilMs: 0, untilMs: 0 };
 
 beforeAll(async () => {
   lab = await Lab.start(5, { servers: 3 });
@@ -32,6 +34,8 @@ beforeAll(async () => {
 afterAll(() => lab?.end(), 60_000);
 
 const WITHIN = { timeoutMs: 120_000, everyMs: 1_000 };
+/** An observer can miss this much of an outage. */
+const UNCOUNTED_S = 30;
 
 /** Waits until every output on the given nodes shows this status line. */
 async function expectStatusLine(suspect: string, askedAt = [hosts[0], hosts[1]]): Promise<void> {
@@ -154,6 +158,7 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
   const [one, two, three, four, five] = hosts;
   four.sidecar.kill();
   four.agent.kill();
+  outage.fromMs = Date.now();
   await expectStatusLine("host-4 is down.");
   await expectValues("loss>2%", (look) => {
     expect(linksOf(look, "host-4")).toEqual(Array(4).fill({ latencyMs: undefined, lossRatio: 1 }));
@@ -170,6 +175,7 @@ test("status line: names one dead node, then two, and then the loss of Consul's 
     expect(links["host-1 host-5"] ?? links["host-5 host-1"]).toMatchObject({ lossRatio: 1 });
     expect((links["host-4 host-5"] ?? links["host-5 host-4"])?.lossRatio).toBeUndefined();
   });
+  outage.observedUntilMs = Date.now();
   two.agent.kill();
   three.agent.kill();
   await expectStatusLine("Two nodes and Consul do not answer.", [one]);
@@ -182,6 +188,22 @@ test("status line: is good again after all nodes have restarted", async () => {
   await eventually(
     async () => expect((await pageOf(one)).verdict).toMatchObject({ isBad: false, waiting: 0, measured: 10 }),
     WITHIN,
+  );
+  outage.untilMs = Date.now();
+}, 300_000);
+
+test("uptime: counts the dead node's outage, but neither loss nor Consul's outage", async () => {
+  const downS = async (host: Host) => {
+    const { uptime } = (await pageOf(hosts[0])).nodes.find(({ name }) => name === host.name) ?? {};
+    return uptime ? ((1 - uptime.ratio) * uptime.observedMs) / 1_000 : Number.NaN;
+  };
+  const [minS, maxS] = [outage.observedUntilMs, outage.untilMs].map((atMs) => (atMs - outage.fromMs) / 1_000);
+  await eventually(
+    async () => {
+      expectBetween(await downS(hosts[3]), Math.max(1, minS! - UNCOUNTED_S), maxS!);
+      for (const host of hosts.slice(0, 3)) expect(await downS(host)).toBe(0);
+    },
+    { timeoutMs: 240_000, everyMs: 3_000 },
   );
 }, 300_000);
 

@@ -27,6 +27,7 @@ const HOLD_CONNECTIONS = `for (let i = 0; i < 70; i++) (function hold() {
 })();`;
 
 let folder: RunFolder | undefined;
+let lastRelease: Promise<string> | undefined;
 afterAll(() => folder?.remove());
 
 test(
@@ -74,7 +75,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
     webhook = new Webhook(folder.path);
     writeFileSync(urlFile, `${await webhook.start(router)}hook`);
     for (const one of lab.hosts) {
-      if (one.number === old) one.project = await builtRelease(folder, LAST_RELEASE);
+      if (one.number === old) one.project = await (lastRelease ??= builtRelease(folder, LAST_RELEASE));
       one.flags.push(`--notify-url-file=${urlFile}`);
     }
   }
