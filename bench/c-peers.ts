@@ -39,10 +39,8 @@ export class CPeers {
     }
   }
 
-  /** Starts a reflector. If it has a key, it replies only to authenticated probes. */
-  async reflect(address: string, key?: Uint8Array): Promise<ProbeEndpoint> {
-    const args = ["reflect", address, "0", ...(key === undefined ? [] : [Buffer.from(key).toString("hex")])];
-    const child = spawn(this.reflector, args, { stdio: ["ignore", "pipe", "inherit"] });
+  async reflect(address: string): Promise<ProbeEndpoint> {
+    const child = spawn(this.reflector, ["reflect", address, "0"], { stdio: ["ignore", "pipe", "inherit"] });
     this.running.push(child);
     const [line] = (await once(child.stdout, "data", { signal: this.signal })) as [Buffer];
     return { address, port: Number(line.toString()) };
