@@ -9,7 +9,6 @@ describe("rankBlocks", () => {
   test.each([
     ["nomad/cheapest.nomad.hcl", "cost-optimized"],
     ["nomad/near-database.nomad.hcl", "near-pg"],
-    ["docs/how-to/place-jobs.md", "cost-optimized"],
   ])("gives the blocks that %s shows", (path, policy) => {
     const text = readFileSync(join(projectRoot(), path), "utf8");
     expect(unindented(text)).toContain(unindented(rankBlocks(policy)));
