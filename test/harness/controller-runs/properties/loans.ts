@@ -101,8 +101,11 @@ export class Loans {
     const { records, isExcluded, client, joinsAtMs = 0, firstRecordAtMs = Infinity } = machine;
     const { nomad, faults, timeline } = this.world;
     if (isExcluded || records === "enough" || records === "refused") return true;
-    // If all ranked clients vanish while nobody leads, the next leader makes a first ranking, which lends nothing.
-    const hasRankedClient = this.autoscaler.machines.some((one) => !one.client.isDown && rankOf(one, POLICY) > 0);
+    // If all ranked clients vanish or are drained while nobody leads, the next leader makes a first ranking, which lends
+    // nothing. ClientMetadata.hasJoinedRankedCluster() states that limit.
+    const hasRankedClient = this.autoscaler.machines.some(
+      (one) => !one.client.isDown && !one.client.isDraining && rankOf(one, POLICY) > 0,
+    );
     if (this.world.leader === undefined && !hasRankedClient) return true;
     if (records === "few" && (faults.has("lossy node") || this.#peersOf(machine).length === 0)) return true;
     if (timeline.nowMs - firstRecordAtMs >= 5 * MINUTE_MS) return true;
