@@ -15,8 +15,8 @@ test.each(SEEDS)("two controllers: safety, bounded harm and recovery hold in run
   expect(violations).toEqual([]);
 });
 
-// In the last two of these runs, all ranked clients vanish or are drained while nobody leads.
-test.each([...SEEDS.slice(0, 40), 912_092, 951_045])(
+// The last four runs have rare cases that properties/loans.ts must allow.
+test.each([...SEEDS.slice(0, 40), 912_092, 951_045, 954_005, 954_026])(
   "two controllers: all properties hold in run %i, while clients come and go",
   async (seed) => {
     const { violations, loans } = await playScenario(generateTurnover(seed));

@@ -62,7 +62,10 @@ export class Loans {
   /** Call this every few seconds. The leader reviews a move once it has no other work. */
   async falseMiss(): Promise<string | undefined> {
     const { nomad } = this.world;
-    const attempts = (await this.world.ledger())?.following?.attempts ?? [];
+    const ledger = await this.world.ledger();
+    // A move counts as a miss for as long as it is open, as it is while its replacement has a warning.
+    const open = new Set(ledger?.replacing?.map(({ allocationId }) => allocationId));
+    const attempts = (ledger?.following?.attempts ?? []).filter(({ allocationId }) => !open.has(allocationId));
     const missed = attempts.find(({ allocationId, streak }) => {
       const landed = nomad.allocations.find(({ placed }) => placed.id === allocationId)?.next;
       if (!streak?.misses || landed?.isHealthy !== true) return false;
@@ -166,8 +169,12 @@ export class Loans {
     // If the database's host has vanished, no client has data, although each still holds its rank.
     const hasTarget = hasRecords(this.autoscaler.machines[this.world.database]!);
     const mayLackLenders = lent.length === 0 || !hasTarget || this.world.faults.has("lossy node");
+    // While the ranks are frozen, a client that has vanished still lends its own.
+    const frozen = this.autoscaler.machines
+      .filter((one) => !hasTarget && zoneOf(one.client.index) === zone && one.price === machine.price && !isMarked(one))
+      .map((one) => rankOf(one, policy));
     return {
-      ranks: lent.length > 0 ? lent : withoutLenders,
+      ranks: [...(lent.length > 0 ? lent : withoutLenders), ...frozen],
       isDenied:
         !isCompared(machine) || refused.some((one) => rankOf(one, policy) === 9) || (isPriced && alike.length === 0),
       mayBeDenied: !isCompared(machine) || refused.length > 0 || (isPriced && mayLackLenders),
