@@ -120,7 +120,8 @@ function reviewGain(
     side: wantedSide(group, attempt.rank, streak.isOutward),
   };
   const isComplete = live.filter((one) => one.group === attempt.group).length >= group.count;
-  // The whole group is counted, because a deployment can exchange the nodes of its allocations.
+  // The whole group is counted, because a deployment can exchange the nodes of its allocations. If another of them loses
+  // its good client during the move, a gain therefore counts as a miss, which only delays the next move.
   const hasGained = isComplete && countShortOf(goal, followed) < streak.worseCopies;
   const withMisses = (misses: number) => ({ ...attempt, streak: { ...streak, misses } });
 
