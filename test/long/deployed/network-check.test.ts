@@ -45,19 +45,13 @@ function expectAllPassing(): Promise<void> {
   return eventually(async () => expect(await poll()).toMatchObject([good, good, good, good]), WITHIN);
 }
 
-test(
-  "Network check: warns only on a lossy node, and passes again after the repair",
-  async () => {
-    const repair = disturb(cluster, node(3), "lossy");
-    await eventually(async () => expect((await poll())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
-    expect((await checkOf(3)).output).toMatch(/^node-3 loses packets\./);
-    repair();
-    await expectAllPassing();
-    expect([...notPassing]).toEqual(["node-3 warning"]);
-  },
-  TEST_TIMEOUT_MS,
-);
+function expectNoLoss(): Promise<void> {
+  return eventually(async () => {
+    for (const { output } of await poll()) expect(output).not.toMatch(/loss\./);
+  }, WITHIN);
+}
 
+// This test comes first. Links that have just been lossy are reported again sooner than the others, so their node would be blamed.
 test(
   "Network check: warns on no node if all nodes lose packets",
   async () => {
@@ -68,10 +62,22 @@ test(
     }, WITHIN);
     await pollFor(10);
     for (const repair of repairs) repair();
-    await eventually(async () => {
-      for (const { output } of await poll()) expect(output).not.toMatch(/loss\./);
-    }, WITHIN);
+    await expectNoLoss();
     expect([...notPassing]).toEqual([]);
+  },
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "Network check: warns only on a lossy node, and passes again after the repair",
+  async () => {
+    const repair = disturb(cluster, node(3), "lossy");
+    await eventually(async () => expect((await poll())[2]).toMatchObject({ status: "warning", state: "bad" }), WITHIN);
+    expect((await checkOf(3)).output).toMatch(/^node-3 loses packets\./);
+    repair();
+    await expectAllPassing();
+    await expectNoLoss();
+    expect([...notPassing]).toEqual(["node-3 warning"]);
   },
   TEST_TIMEOUT_MS,
 );
