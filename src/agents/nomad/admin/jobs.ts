@@ -40,6 +40,11 @@ export function jobFileCalls(send: SendNomadCall) {
       const body = { JobID: jobId, JobVersion: to, EnforcePriorVersion: from };
       return send(jobWrite("revert", `${jobPath(jobId)}/revert`, body), () => {});
     },
+    /** Makes the version the one to which `auto_revert` goes back. It must be the current one, which Nomad would overwrite. */
+    markStable: (jobId: string, version: number): Promise<void> => {
+      const body = { JobID: jobId, JobVersion: version, Stable: true };
+      return send(jobWrite("mark stable", `${jobPath(jobId)}/stable`, body), () => {});
+    },
     submittedJob: (jobId: string) =>
       undefinedOnError("not-found", send(jobRead("job", jobPath(jobId)), submittedJob.read)),
     /** Lists the versions that Nomad keeps, the newest first. The list is empty if there is no such job. */
@@ -152,6 +157,7 @@ const SPECIFIED_FIELDS = ["NodePool", "Datacenters", "Priority", "Meta", "Constr
 
 const jobVersion = json.mapped(json.anyObject, (job) => ({
   ...submittedJob.read(job),
+  isStable: job["Stable"] === true,
   /** A hash of the specification, which a revert keeps although it gives the version a new number. */
   digest: json.text.read(hashJob(Object.fromEntries(SPECIFIED_FIELDS.map((name) => [name, job[name]])))),
 }));

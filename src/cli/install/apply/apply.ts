@@ -21,7 +21,7 @@ import { hasHealthySidecar, isFailedUpdate, Rollout, type RolloutDeps } from "./
 import { RecordWriter } from "./record-writer.js";
 import { storeSecrets } from "./secrets.js";
 import { Supply } from "./supply.js";
-import { readFallback, readVersionToKeep } from "./working-version.js";
+import { markWorkingVersionStable, readFallback, readVersionToKeep } from "./working-version.js";
 
 export interface ApplyOptions extends Pick<RolloutDeps, "timeoutMs" | "readNodes" | "onProgress"> {
   uploads: readonly Upload[];
@@ -90,6 +90,7 @@ async function submitJobs({ nomad }: Connections, plan: Plan, jobs: JobFiles, on
     const file = jobs[role];
     if (file === undefined || !(await nomad.differs(file))) continue;
     onStep(`Submitting the ${role} job`);
+    if (role === "sidecar" && plan.survey.ownsSidecarJob) await markWorkingVersionStable(nomad, plan.installId);
     submitted[role] = await nomad.submit(file, registered[role]?.modifyIndex ?? 0);
   }
   return submitted;

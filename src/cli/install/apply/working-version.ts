@@ -21,6 +21,17 @@ export async function readWorkingVersion(nomad: NomadAdmin, installId: string): 
 }
 
 /**
+ * Lets Nomad's own revert go back to the current version, if that works. Nomad marks a version as stable only after its
+ * deployment, which can outlast an install, or wait for ever for a client that is gone.
+ */
+export async function markWorkingVersionStable(nomad: NomadAdmin, installId: string): Promise<void> {
+  const working = await readWorkingVersion(nomad, installId);
+  if (working === undefined || working.isStable) return;
+  const [current] = await nomad.jobVersions(SIDECAR_JOB);
+  if (current?.version === working.version) await nomad.markStable(SIDECAR_JOB, working.version);
+}
+
+/**
  * Returns the version whose program and choices an update must keep. All checks can fail for a moment, as on overloaded
  * clients, so without a healthy sidecar it is the version that an unfinished run has kept, or else the current one.
  */

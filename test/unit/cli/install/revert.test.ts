@@ -2,7 +2,11 @@
 import type { NomadAdmin } from "../../../../src/agents/nomad/admin/connect.js";
 import type { JobVersion } from "../../../../src/agents/nomad/admin/jobs.js";
 import { revertJobs } from "../../../../src/cli/install/apply/revert.js";
-import { readFallback, readVersionToKeep } from "../../../../src/cli/install/apply/working-version.js";
+import {
+  markWorkingVersionStable,
+  readFallback,
+  readVersionToKeep,
+} from "../../../../src/cli/install/apply/working-version.js";
 import { SIDECAR_JOB } from "../../../../src/cli/install/names.js";
 import { readRecord, RECORD_VARIABLE } from "../../../../src/cli/install/record.js";
 import { allocation, installed, planned, variableCalls } from "../../../harness/install-plans.js";
@@ -112,5 +116,24 @@ describe("readFallback", () => {
       versions.find(({ digest }) => digest === working)!,
     );
     expect(fallback?.choices.sidecarMemoryMb).toBe(memoryMb);
+  });
+});
+
+describe("markWorkingVersionStable", () => {
+  test.each([
+    { title: "marks the current version", digests: ["older", "good"], isStable: false, marked: [1] },
+    { title: "writes nothing if that is stable", digests: ["older", "good"], isStable: true, marked: [] },
+    { title: "spares an earlier version", digests: ["good", "bad"], isStable: false, marked: [] },
+    { title: "spares a version without a healthy sidecar", digests: ["bad"], isStable: false, marked: [] },
+  ])("$title", async ({ digests, isStable, marked }) => {
+    const versions: number[] = [];
+    const nomad = {
+      jobVersions: async () => history(digests).map((job) => ({ ...job, isStable })),
+      taskAllocations: async () => digests.map((id, jobVersion) => allocation(id, { id, jobVersion })),
+      passesChecks: async (id: string) => id !== "bad",
+      markStable: async (_: string, version: number) => versions.push(version),
+    } as unknown as NomadAdmin;
+    await markWorkingVersionStable(nomad, survey.record?.id ?? "");
+    expect(versions).toEqual(marked);
   });
 });
