@@ -141,6 +141,8 @@ describe("jobs with the blocks of near-db", () => {
   });
 
   independentCase("are explained by any sidecar, and without one", async () => {
+    // A client that has registered after the first ranking borrows its rank until it is measured.
+    await eventually(async () => expect(await explain("distinct")).not.toContain("provisional"), PATIENTLY);
     const text = await explain("distinct");
     expect(text).toContain("2 of 3 allocations on the best nodes by policy near-db");
     expect(text).toMatch(/host-[34] is worse than host-1.*\(rank 1\): latency to .* ms instead of/);
