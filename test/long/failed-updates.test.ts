@@ -88,6 +88,8 @@ step("beside an old client without a sidecar, the plan warns and the command sto
   await lab.awaitClients(4);
   expect(await expectReverted(wrongPort(8_597), 1)).toContain("older than 1.11 on node-4");
   await lab.run("nomad node eligibility -disable $ID4");
+  // The restored job has `once` in its templates, which the next run takes out for the old client.
+  expect(await lab.install("")).toContain("IBRL runs on 3 clients");
 });
 
 step("if Nomad reverts the sidecars itself, the command reverts the rest", async () => {
