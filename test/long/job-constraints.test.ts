@@ -58,6 +58,7 @@ const JOBS = {
   shop: { count: 3, lines: `${FOLLOW}\n${constraint("attr.kernel.version", ">=", "3")}` },
   checkout: { count: 3, lines: `node_pool = "all"\n${FOLLOW}` },
 };
+type Deployment = { JobVersion: number; Status: string };
 let lab: PricedLab;
 let blocks: string;
 
@@ -84,6 +85,12 @@ async function cure(name: keyof typeof JOBS, explanation: string): Promise<void>
     if (!command.includes("policy render")) continue;
     await submit(name, stdout);
     await hostsOf(name);
+    // Without -detach, `nomad job run` waits for the deployment, during which Nomad refuses a restart.
+    await eventually(async () => {
+      const { JobVersion, Status } = await lab.jobs.server.getJson<Deployment>(`/v1/job/${name}/deployment`);
+      const { Version } = await lab.jobs.server.getJson<{ Version: number }>(`/v1/job/${name}`);
+      expect([JobVersion, Status]).toEqual([Version, "successful"]);
+    }, PATIENTLY);
   }
 }
 
