@@ -465,8 +465,8 @@ export const LONG_SUITES = [
   {
     name: "controller",
     purpose:
-      "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last release, ranks, a failover, " +
-      "and the status line without a leader.",
+      "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
+      "release, ranks, a failover, and the status line without a leader.",
     needs: [],
     minutes: 10,
     gate: true,

@@ -40,7 +40,10 @@ export function jobFileCalls(send: SendNomadCall) {
       const body = { JobID: jobId, JobVersion: to, EnforcePriorVersion: from };
       return send(jobWrite("revert", `${jobPath(jobId)}/revert`, body), () => {});
     },
-    /** Makes the version the one to which `auto_revert` goes back. It must be the current one, which Nomad would overwrite. */
+    /**
+     * Makes `auto_revert` go back to this version. Pass only the current one, because Nomad stores the marked version as
+     * the current job.
+     */
     markStable: (jobId: string, version: number): Promise<void> => {
       const body = { JobID: jobId, JobVersion: version, Stable: true };
       return send(jobWrite("mark stable", `${jobPath(jobId)}/stable`, body), () => {});
