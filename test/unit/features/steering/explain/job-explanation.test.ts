@@ -518,7 +518,9 @@ describe("a group with outdated blocks", () => {
     const renderCommand = `hypercore policy render fast${flags}`;
     expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
     for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
-      expect(text).toMatch(new RegExp(`Warning: .*are outdated.*output of \`${renderCommand}\`\\.$`));
+      expect(text).toMatch(
+        new RegExp(`Warning: .*are outdated.*first with \`hypercore install\`.*output of \`${renderCommand}\`\\.$`),
+      );
   });
 
   test("shares one line of the list with the others", async () => {
