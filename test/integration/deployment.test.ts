@@ -350,6 +350,8 @@ describe("Nomad system job", () => {
       `job "tenant" {
         priority = 1
         group "tenant" {
+          # Nomad 1.11 gives out a static port once for each address, and the loopback interface can have two.
+          count = 2
           network {
             port "http" { static = 8001 }
           }
