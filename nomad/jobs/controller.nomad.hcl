@@ -247,13 +247,15 @@ job "hypercore-ibrl-controller" {
         }
 
         # If the task may move, the script gives up after a minute without an upload. The script verifies a private copy of
-        # the program, because the client's sidecar can write to the volume.
+        # the program, because the client's sidecar can write to the volume. After a short reboot, Nomad starts the task
+        # again without the tmpfs of its secrets, and the directory underneath belongs to root (hashicorp/nomad#28274).
         template {
           destination = "local/hypercore"
           perms       = "0755"
           data        = <<-EOT
             #!/bin/sh
             set -e
+            [ -w /secrets ] || { echo "Nomad has not restored /secrets after the client's reboot. It will replace this allocation." >&2; exit 1; }
             cd /local
             if [ ! -d "$ARCH" ]; then
               eval "sha256=\$SHA256_$ARCH"
