@@ -8,6 +8,7 @@
 import { mkdirSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { joinReports } from "../../src/beacon/quality/join.js";
 import { storedRecordsViaSidecar } from "../../src/features/placement/api/policy-client.js";
 import { WorkloadClient, fetchWorkloadStatuses } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { findDecision } from "../../src/cli/placement/decisions/stored-decision.js";
@@ -16,7 +17,7 @@ import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/chu
 import { eventually } from "../harness/cluster.js";
 import { testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
-import { isTooBusy, listed, sidecarOf } from "../harness/observe.js";
+import { isTooBusy, listed, type ListedState, sidecarOf, stateIn } from "../harness/observe.js";
 import { Lab } from "../harness/lab.js";
 
 const MINUTE_MS = 60_000;
@@ -105,8 +106,18 @@ const liveAllocations = ({ id }: Workload): string[] =>
     (copy) => Date.now() - statSync(join(timestampDir(), id, copy)).mtimeMs < 3_000,
   );
 
-/** Fewer nodes than this get no reputation. A sidecar that stops removes its node record. */
-const MIN_NODES_FOR_REPUTATION = 4;
+/** A node with fewer observers can lack a reputation. That happens while two of the five sidecars are stopped or new. */
+const MIN_OBSERVERS = 3;
+
+/** Counts the nodes whose link to `subject` is confirmed by both ends. A restarted sidecar has a state, but no such link yet. */
+function countObservers(subject: ListedState, states: readonly ListedState[]): number {
+  const linkOf = (from: ListedState, to: ListedState) =>
+    stateIn(from)?.links?.find(({ peer }) => peer === to.node.name);
+  return states.filter((observer) => {
+    const [forth, back] = [linkOf(observer, subject), linkOf(subject, observer)];
+    return forth !== undefined && back !== undefined && joinReports(forth, back).state !== "unconfirmed";
+  }).length;
+}
 
 /** Returns what the two healthy nodes list about each other and about themselves. */
 async function healthyNodeValues() {
@@ -114,10 +125,8 @@ async function healthyNodeValues() {
   return lists.flatMap((states) =>
     states.slice(0, 2).map((listedState) => ({
       name: listedState.node.name,
-      reputation:
-        states.filter(({ sealed_state: state }) => state !== undefined).length < MIN_NODES_FOR_REPUTATION
-          ? ("too few nodes" as const)
-          : Number(listedState.beacon?.["reputation_score"] || NaN),
+      reputation: Number(listedState.beacon?.["reputation_score"] || NaN),
+      observers: countObservers(listedState, states),
       lossPercent: Number(listedState.beacon?.["packet_loss"] ?? NaN),
       latencyMs: Number(listedState.beacon?.["latency_ms"] ?? NaN),
       isStalled: isTooBusy(listedState),
@@ -133,15 +142,16 @@ const MAX_BAD_POLLS = 8;
 
 /**
  * A dead, starting or cut-off node must not affect the healthy ones. If it did, they would show 25% loss or half their
- * reputation. Their values may be unknown only while they sign that the machine stalls them.
+ * reputation. Their loss may be unknown only while they sign that the machine stalls them.
  */
 const looksHealthy = ({
   reputation,
+  observers,
   lossPercent,
   latencyMs,
   isStalled,
 }: Awaited<ReturnType<typeof healthyNodeValues>>[number]): boolean =>
-  (reputation === "too few nodes" || reputation >= 0.8) &&
+  (Number.isNaN(reputation) ? observers < MIN_OBSERVERS : reputation >= 0.8) &&
   (Number.isNaN(lossPercent) ? isStalled : lossPercent < 10 && latencyMs > 0);
 
 /** Asserts that exactly one allocation runs, on a live node, with no other process beside it. Returns its node. */
@@ -210,10 +220,9 @@ test(
     });
     note("all are spawned");
     await eventually(
-      async () => expect((await healthyNodeValues()).filter((each) => !looksHealthy(each))).toEqual([]),
-      {
-        timeoutMs: 180_000,
-      },
+      async () =>
+        expect((await healthyNodeValues()).filter((each) => !looksHealthy(each) || !each.reputation)).toEqual([]),
+      { timeoutMs: 180_000 },
     );
     note("all nodes have a reputation");
 
