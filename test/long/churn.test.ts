@@ -15,6 +15,7 @@ import { findDecision } from "../../src/cli/placement/decisions/stored-decision.
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { killChurnedNode, applyDisruptions, disruptionsOf } from "../harness/churn.js";
 import { eventually } from "../harness/cluster.js";
+import { preferringNewerNomad } from "../harness/job-lab.js";
 import { testUnless } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { isTooBusy, listed, type ListedState, sidecarOf, stateIn } from "../harness/observe.js";
@@ -46,6 +47,8 @@ const test = testUnless(await whyNoNamespaces());
 beforeAll(async () => {
   lab = await Lab.start(0, { spare: 5 });
   cluster = await lab.startCluster({
+    // After a node's death, Nomad 1.6.3 kills whichever processes now have its executors' PIDs (hashicorp/nomad#23969).
+    env: await preferringNewerNomad(),
     nomad: true,
     sidecarArgs: (index) => [
       "--measure-interval=1s",
