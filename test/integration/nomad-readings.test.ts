@@ -2,7 +2,7 @@
 import { hostname } from "node:os";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
-import { connectNomad } from "../../src/agents/nomad/connect.js";
+import { connectNomad, type NomadConnection } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { detectCapabilities } from "../../src/sidecar/measure/capabilities.js";
@@ -19,6 +19,7 @@ const NO_HOST_FEATURES = { kvm: false, containerEngine: false };
 const IDLE_SERF = measured({ serfQueues: { intent: 0, event: 0, query: 0 } });
 
 let cluster: LocalCluster;
+const connections: NomadConnection[] = [];
 
 beforeAll(async () => {
   cluster = await startTestCluster({ env: await preferringNewerNomad(), nodes: 2, sidecars: false, nomad: true });
@@ -32,8 +33,9 @@ function nodeAt(index: number): LocalNode {
   return node;
 }
 
-function nomadOf(node: LocalNode) {
-  return connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node.nomad?.httpUrl }));
+/** A new client for each poll would leave its connection open, and Nomad accepts only 100 from one address. */
+function nomadOf(node: LocalNode): NomadConnection {
+  return (connections[node.index] ??= connectNomad(nomadSettingsFrom({ NOMAD_ADDR: node.nomad?.httpUrl })));
 }
 
 async function read(node: LocalNode): Promise<LocalNomadReadings> {

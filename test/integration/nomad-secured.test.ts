@@ -14,6 +14,7 @@ import { waitFor } from "../../src/dev/agents/readiness.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { withoutClusterVariables } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
+import { AgentHttp } from "../../src/agents/http.js";
 import { connectNomad } from "../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../src/agents/nomad/settings.js";
 import { toNodeMeta } from "../../src/sidecar/publish/node-metadata.js";
@@ -94,6 +95,9 @@ beforeAll(async () => {
   managementToken = await waitFor("ACLs", async () => secretOf(await nomad({}, "acl", "bootstrap", "-json")), {
     timeoutMs: WAIT_TIMEOUT_MS,
   });
+  // Nomad 1.11 refuses a client until its keyring is ready, and the client then waits up to 30 s before it tries again.
+  const management = { NOMAD_TOKEN: managementToken };
+  await waitFor("the node", async () => (await read(management)).node.value, { timeoutMs: WAIT_TIMEOUT_MS });
 }, START_TIMEOUT_MS);
 
 afterAll(async () => {
@@ -120,9 +124,15 @@ async function tokenFor(policy: string, rules: string): Promise<string> {
   return secretOf(await nomad(env, "acl", "token", "create", "-json", `-policy=${policy}`));
 }
 
+/** Closes its connections, because tests poll with it and Nomad accepts only 100 from one address. */
 async function read(env: Record<string, string>): Promise<LocalNomadReadings> {
-  const client = connectNomad(nomadSettingsFrom({ ...tls, ...env }));
-  return readLocalNomad(client, { hostname: hostname() });
+  const settings = nomadSettingsFrom({ ...tls, ...env });
+  const http = new AgentHttp({ agent: "Nomad", ErrorType: NomadError, ...settings });
+  try {
+    return await readLocalNomad(connectNomad(settings, { http }), { hostname: hostname() });
+  } finally {
+    http.close();
+  }
 }
 
 async function failure(env: Record<string, string | undefined>): Promise<NomadError> {
@@ -158,10 +168,7 @@ test("connectNomad: NOMAD_SKIP_VERIFY accepts a certificate for another name", a
     NOMAD_SKIP_VERIFY: "true",
     NOMAD_TOKEN: managementToken,
   };
-  // Nomad's server needs a moment to learn of a new client and its host name.
-  await waitFor("the node", async () => ((await read(env)).node.value?.name === "node-1" ? true : undefined), {
-    timeoutMs: WAIT_TIMEOUT_MS,
-  });
+  expect((await read(env)).node.value?.name).toBe("node-1");
 });
 
 test(
