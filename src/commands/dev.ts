@@ -49,15 +49,11 @@ import {
 import { NODE_ZONES, zonesEnvironment, zonesNotice } from "../dev/layouts/zones.js";
 import { execute } from "../dev/binaries/program.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
-import { waitFor } from "../dev/agents/readiness.js";
+import { waitForMeasurements, waitForNomadClients } from "../dev/listed-nodes.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
 import { connectionVariables, OUTWARD_VARIABLES, sidecarSettings } from "../dev/user-environment.js";
 import { wrapFor } from "../cli/terminal/wrap.js";
 
-/** The first node must list all sidecars within this time. */
-const ALL_NODES_LISTED_TIMEOUT_MS = 60_000;
-/** After this time, the table is printed even if some nodes have no measurements yet. */
-const MEASUREMENT_TIMEOUT_MS = 20_000;
 /** Two signals within this time count as one Ctrl-C, because both the terminal and npm send a signal. */
 const SIGNAL_DEBOUNCE_MS = 500;
 
@@ -344,11 +340,11 @@ async function startNomad(cluster: LocalCluster, flags: DevFlags, progress: Prog
   const nomad = { isExpected: wantsNomad(flags) };
   if (flags.zones) {
     await cluster.addNomad(progress, signal);
-    await announceNomad(cluster, progress);
+    await announceNomad(cluster, progress, signal);
     await setUpDatabase(cluster, progress, signal);
   } else if (nomad.isExpected) {
     // Nomad starts in the background, because building it can take minutes and the table does not need it.
-    void addNomadInBackground(cluster, progress).then(async (hasNomad) => {
+    void addNomadInBackground(cluster, progress, signal).then(async (hasNomad) => {
       nomad.isExpected = hasNomad;
       if (hasJobNode(flags)) await setUpJob(cluster, progress, flags.job, signal);
     });
@@ -356,19 +352,20 @@ async function startNomad(cluster: LocalCluster, flags: DevFlags, progress: Prog
   return nomad;
 }
 
-/** Writes the cluster's `nomad` command, and tells the user that Nomad is ready. */
-async function announceNomad(cluster: LocalCluster, progress: Progress): Promise<void> {
+/** Writes the cluster's `nomad` command, and tells the user when Nomad is ready for workloads. */
+async function announceNomad(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
   const { folder, nodes, nomadBinary } = cluster;
   const agent = nodes.find(({ nomad }) => nomad !== null)?.nomad;
   if (agent && nomadBinary) writeNomadCommand(folder, nomadBinary.path, agent.httpUrl);
+  await waitForNomadClients(cluster, signal);
   progress.note(await nomadNotice(cluster));
 }
 
 /** Starts Nomad and tells the user the outcome. Resolves with false if the cluster has to run without Nomad. */
-async function addNomadInBackground(cluster: LocalCluster, progress: Progress): Promise<boolean> {
+async function addNomadInBackground(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<boolean> {
   try {
     await cluster.addNomad(inBackground(progress));
-    await announceNomad(cluster, progress);
+    await announceNomad(cluster, progress, signal);
     return true;
   } catch (error) {
     // An AbortError only means that the user is stopping the cluster.
@@ -412,50 +409,6 @@ async function setUpJob(
   } catch (error) {
     if (!signal.aborted) progress.note(`✗ The sidecar's job does not run: ${reasonOf(error)}`);
   }
-}
-
-/**
- * Waits until the first node lists the latency and jitter of every node, so that the first table is not empty. This
- * usually takes about 10 s.
- */
-async function waitForMeasurements(cluster: LocalCluster, progress: Progress, signal: AbortSignal): Promise<void> {
-  const wanted = cluster.nodes.filter(({ sidecar }) => sidecar !== null).length;
-  const step = progress.step("Measuring the network");
-  const deadlineMs = performance.now() + (wanted < 2 ? 0 : MEASUREMENT_TIMEOUT_MS); // A single node has no links.
-  let measured = 0;
-  try {
-    await waitFor(
-      `values of ${wanted} nodes`,
-      async (attempt) => {
-        const beacons = await listedBeacons(cluster, attempt);
-        measured = beacons.filter(
-          ({ latency_ms, jitter_ms }) => latency_ms !== undefined && jitter_ms !== undefined,
-        ).length;
-        step.update(`${measured} of ${wanted} nodes`);
-        return measured >= wanted || (beacons.length >= wanted && performance.now() >= deadlineMs) || undefined;
-      },
-      { timeoutMs: ALL_NODES_LISTED_TIMEOUT_MS, signal },
-    );
-    step.done(wanted === 1 ? "A single sidecar has no link to measure" : `${measured} of ${wanted} nodes measured`);
-  } catch (error) {
-    step.fail();
-    throw error;
-  }
-}
-
-interface ListedBeacon {
-  latency_ms?: number;
-  jitter_ms?: number;
-}
-
-/** Returns the beacons of all live nodes, as the first node's sidecar lists them. */
-async function listedBeacons(cluster: LocalCluster, signal: AbortSignal): Promise<ListedBeacon[]> {
-  const { sidecar } = cluster.nodes[0] as LocalNode;
-  const response = await sidecar?.getJson<{ response: { states?: { beacon?: ListedBeacon; alive?: boolean }[] } }>(
-    "/list",
-    signal,
-  );
-  return (response?.response.states ?? []).flatMap(({ beacon, alive }) => (alive === false ? [] : (beacon ?? [])));
 }
 
 /** Runs `cluster metrics` as a child process, so that the user sees exactly what that command prints. */

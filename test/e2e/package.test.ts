@@ -237,8 +237,10 @@ test(
     let said = "";
     for (const stream of [dev.stdout, dev.stderr]) stream?.on("data", (data: Buffer) => (said += data.toString()));
     try {
-      const isUp = () =>
+      const isUp = () => {
         expect([dev.exitCode, said]).toEqual([null, expect.stringContaining("Ctrl-C stops the cluster")]);
+        expect(said).toMatch(/Nomad \S+ is ready/);
+      };
       await eventually(isUp, { timeoutMs: START_MS });
       said += readFileSync(/^ {2}cat (.+)/m.exec(said)?.[1] ?? "", "utf8");
       const env = Object.fromEntries(
