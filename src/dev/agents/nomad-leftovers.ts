@@ -9,18 +9,20 @@ import { pidsInCgroups } from "./process-identity.js";
 
 export const CGROUP_ROOT = "/sys/fs/cgroup";
 /** The directory that has the network namespaces of bridge-mode allocations, named by allocation ID. */
-const NETNS_DIRECTORY = "/var/run/netns";
+const NETNS_DIRECTORY = "/run/netns";
 /** Since Nomad 1.7, all clients of a machine put their tasks here. These groups stay, because an idle client needs them. */
 const SHARED_CGROUPS = ["nomad.slice/share.slice", "nomad.slice/reserve.slice", "cpuset/nomad/reserve"];
 
 /** Call this after the processes have ended, and before the directory with the clients' data is deleted. */
-export function removeNomadLeftovers(folder: string, cgroupRoot = CGROUP_ROOT): void {
+export function removeNomadLeftovers(folder: string, cgroupRoot = CGROUP_ROOT, netnsRoot = NETNS_DIRECTORY): void {
   if (process.platform !== "linux") return;
   for (const mount of mountsUnder(folder)) execFileSync("umount", ["-l", mount], { stdio: "ignore" });
   const allocations = allocationsUnder(folder);
-  for (const id of listDirectoryOrEmpty(NETNS_DIRECTORY).filter((name) => allocations.includes(name))) {
-    execFileSync("umount", ["-l", join(NETNS_DIRECTORY, id)], { stdio: "ignore" });
-    rmSync(join(NETNS_DIRECTORY, id), { force: true });
+  for (const id of listDirectoryOrEmpty(netnsRoot).filter((name) => allocations.includes(name))) {
+    const file = join(netnsRoot, id);
+    // A client with a mount namespace of its own leaves only an empty file.
+    if (mountsUnder(netnsRoot).includes(file)) execFileSync("umount", ["-l", file], { stdio: "ignore" });
+    rmSync(file, { force: true });
   }
   const removeCgroups = (parent: string, prefixes: readonly string[]): void => {
     for (const entry of listDirectoryOrEmpty(parent))
