@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readStatementsFromStateDir } from "../../src/cli/usage/usage-statements.js";
 import { usageDocument } from "../../src/cli/usage/usage.js";
+import { waitForNomadClients } from "../../src/dev/listed-nodes.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";
@@ -103,6 +104,8 @@ beforeAll(async () => {
       "--beacon-price-to=same-zone=0.002,other-zone=0.017,internet=0.12",
     ],
   });
+  // The workload goes to the cheapest node that has published its Nomad client, and that must be node-1.
+  await waitForNomadClients(cluster);
   grpc = await host(0).forward(Number(sidecar(0).grpcAddr.split(":")[1]));
   const client = new WorkloadClient(grpc, { apiToken: readFileSync(sidecar(0).apiTokenFile, "utf8").trim() });
   const order = {
