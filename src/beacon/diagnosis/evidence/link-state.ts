@@ -43,6 +43,8 @@ export class SoughtFault {
   readonly #kinds: ReadonlySet<FindingKind>;
   readonly #size: number;
   readonly #onsetMs: number;
+  /** All links with the fault notice its start, and its end, within this time. */
+  readonly #spreadMs: number;
   /** The first link got the fault at `#sinceMs`, and half of the links had it by `#medianSinceMs`. */
   readonly #sinceMs: number;
   readonly #medianSinceMs: number;
@@ -60,6 +62,7 @@ export class SoughtFault {
     this.#kinds = new Set(Array.from(faulty.values(), (fault) => fault.kind));
     this.#size = sizeQuantile(faulty.values(), 1 / 2);
     this.#onsetMs = ONSET_MS[kind === undefined ? "probes" : KINDS[kind].test];
+    this.#spreadMs = Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / this.#size : 0);
   }
 
   isRecent({ sinceMs = -Infinity }: LinkIssue): boolean {
@@ -75,9 +78,8 @@ export class SoughtFault {
     const similar = faults.find((fault) => this.#isSimilar(fault));
     const isRecent = similar !== undefined && this.isRecent(similar);
     // After a repair, links recover one by one. The first ones must not shift the blame to the nodes of the last ones.
-    const spreadMs = Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / this.#size : 0);
     const ended = [...(link.fromA?.report.faults ?? []), ...(link.fromB?.report.faults ?? [])]
-      .filter(({ untilMs = 0 }) => untilMs > Math.max(this.#sinceMs, atMs - spreadMs) && untilMs <= atMs)
+      .filter(({ untilMs = 0 }) => untilMs > Math.max(this.#sinceMs, atMs - this.#spreadMs) && untilMs <= atMs)
       .map(classify);
     const isAffected =
       similar !== undefined || ended.some((fault) => this.#isSimilar(fault)) || this.#losesAsMuch(link);
@@ -112,7 +114,20 @@ export class SoughtFault {
     const { window, present } = (this.#maxLoss ??= this.#findMaxLoss());
     const isAbove = (end: ReportedLink["fromA"]): boolean =>
       isCurrent(end, atMs) && (end.report.present?.lossRatio ?? 0) > present;
-    return lostShareOf(link, atMs) > window || isAbove(link.fromA) || isAbove(link.fromB);
+    return (
+      (lostShareOf(link, atMs) > window && !this.#hadEarlierLoss(link)) || isAbove(link.fromA) || isAbove(link.fromB)
+    );
+  }
+
+  /**
+   * Returns whether the link's window has the lost probes of a loss that ended as this fault began, or before, as when a
+   * bad cable is moved to another node. That holds only once the link has had the time to sign this fault too.
+   */
+  #hadEarlierLoss({ fromA, fromB }: ReportedLink): boolean {
+    const noticedAtMs = this.#medianSinceMs + this.#spreadMs;
+    const hasOne = ({ faults = [], startMs }: SignedLinkReport): boolean =>
+      faults.some(({ what, untilMs = 0 }) => what === "loss" && untilMs > startMs && untilMs < noticedAtMs);
+    return noticedAtMs < this.atMs && [fromA, fromB].some((end) => end !== undefined && hasOne(end.report));
   }
 
   #findMaxLoss(): { window: number; present: number } {

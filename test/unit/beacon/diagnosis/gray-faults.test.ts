@@ -85,6 +85,22 @@ describe("clusterHealthOf: simulated faults", () => {
     },
   );
 
+  test.each([
+    [3, 0.1],
+    [4, 0.1],
+    [4, 0.06],
+  ])("with %d nodes, names the next node in three minutes if a one-way loss of %d moves there", async (size, ratio) => {
+    const network = new SimulatedNetwork(size, SEED);
+    for (const [lossy, minutes] of [
+      [2, 5],
+      [3, 3],
+    ] as const) {
+      network.impairment = ({ from, to }) => ([from, to].includes(lossy) && network.random() < ratio ? undefined : 0);
+      await network.time.pass(minutes * MINUTE_MS);
+      expect(network.verdict().findings).toMatchObject([{ scope: "host", level: "bad", nodes: [`host-${lossy}`] }]);
+    }
+  });
+
   test("reports the largest size that passes if a switch drops jumbo frames", async () => {
     const network = new SimulatedNetwork(4, SEED);
     for (const host of network.hosts) host.stateFields.scanMtu = 9_000;
