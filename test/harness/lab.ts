@@ -126,6 +126,14 @@ export class Lab {
     return this.hosts[index]!.space;
   }
 
+  /**
+   * Makes TCP send each byte once, for tests that compare a meter with the bytes that a program sent. Two CPUs reorder a
+   * burst on a veth pair, and with selective acknowledgements, TCP then repeats up to 5% of a transfer.
+   */
+  async preventRetransmissions(): Promise<void> {
+    for (const space of this.network.nodes) await space.exec("sysctl", "-q", "-w", "net.ipv4.tcp_sack=0");
+  }
+
   /** Call it before startCluster(), whose node must share the engine's mounts. */
   async startDocker(index: number): Promise<DockerEngine> {
     const engine = await DockerEngine.start(this.space(index), this.folder);

@@ -34,7 +34,7 @@ class H(h.BaseHTTPRequestHandler):
 import socketserver
 socketserver.TCPServer(("0.0.0.0", int(sys.argv[1])), H).serve_forever()`;
 
-const test = testUnless(notRoot ?? missing("nft", "curl", "cc", "/usr/lib/cni/bridge", "/usr/bin/python3"));
+const test = testUnless(notRoot ?? missing("nft", "sysctl", "curl", "cc", "/usr/lib/cni/bridge", "/usr/bin/python3"));
 let lab: Lab;
 let cluster: LocalCluster;
 let script: string;
@@ -83,6 +83,7 @@ async function prepareHosts(): Promise<void> {
 
 beforeAll(async () => {
   lab = await Lab.start(0, { spare: 4 });
+  await lab.preventRetransmissions();
   await prepareHosts();
   cluster = await lab.startCluster({
     nodes: 3,

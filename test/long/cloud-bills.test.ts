@@ -47,7 +47,8 @@ const PROGRAM = `const http = require("http"), [port, first] = process.argv.slic
     reply.end();
   }).listen(port));`;
 
-const skipReason = missing("nft", "curl", "faketime", "prometheus", "/usr/lib/cni/bridge") ?? (await whyNoDocker());
+const skipReason =
+  missing("nft", "sysctl", "curl", "faketime", "prometheus", "/usr/lib/cni/bridge") ?? (await whyNoDocker());
 const test = testUnless(skipReason);
 let lab: Lab;
 let cluster: LocalCluster;
@@ -129,6 +130,7 @@ async function uplinkBytes(node: number): Promise<number> {
 
 beforeAll(async () => {
   lab = await Lab.start(0, { spare: 3 });
+  await lab.preventRetransmissions();
   for (const address of [INTERNET, STORAGE]) {
     await host(2).exec("ip", "address", "add", address, "dev", "eth0");
     for (const node of NODES) await host(node).exec("ip", "route", "add", address, "dev", "eth0");

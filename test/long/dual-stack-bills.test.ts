@@ -27,10 +27,11 @@ let cluster: LocalCluster;
 
 afterAll(() => lab?.end(), 120_000);
 
-testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "curl", "/usr/lib/cni/bridge"))(
+testUnless(notRoot ?? whyNoNewerNomad ?? missing("nft", "sysctl", "curl", "/usr/lib/cni/bridge"))(
   "traffic meter: bills IPv6 from a bridge job's first byte, and the host's as the remainder",
   async () => {
     lab = await Lab.start(0, { spare: 2 });
+    await lab.preventRetransmissions();
     const [host, outside] = [lab.space(0), lab.space(1)];
     await host.exec("ip", "address", "add", "2001:db8::1/64", "dev", "eth0", "nodad");
     await outside.exec("ip", "address", "add", `${INTERNET}/64`, "dev", "eth0", "nodad");

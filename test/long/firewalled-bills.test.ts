@@ -29,27 +29,18 @@ const [UPLOAD_BYTES, DOWNLOAD_BYTES] = [20_000_000, 12_000_000];
 const FAR = { internet: "203.0.113.4", lan: "10.60.0.2", vxlan: "10.61.0.2", wireguard: "10.62.0.2" };
 const PORTS = { host: 28_000, docker: 28_080, bridge: 28_081 };
 const IMAGE = "127.0.0.1:1/node:1";
-/**
- * On `GET /HOST`, the program sends 10 MB that the firewall drops, and then exchanges bytes with HOST. It paces them,
- * because two CPUs reorder a burst on a veth pair. TCP would then send over 1% twice, which the meter rightly bills.
- */
+/** On `GET /HOST`, the program sends 10 MB that the firewall drops, and then exchanges bytes with HOST. */
 const PROGRAM = `const http = require("http"), udp = require("dgram").createSocket("udp4").unref(), port = process.argv[1];
-  const send = async (stream, bytes) => {
-    for (let sent = 0; sent < bytes; sent += 50000) {
-      stream.write(Buffer.alloc(50000));
-      await new Promise((done) => setTimeout(done, 2));
-    }
-    stream.end();
-  };
   const exchange = async (host) => {
     for (let i = 0; i < 200; i++) await new Promise((done) => udp.send(Buffer.alloc(50000), 514 + i % 2, host, done));
-    const post = { host, port: ${PORTS.host}, method: "POST", agent: false };
-    await new Promise((done) => send(http.request(post, (reply) => reply.resume().on("end", done)), ${UPLOAD_BYTES}));
+    await new Promise((done) => http
+      .request({ host, port: ${PORTS.host}, method: "POST", agent: false }, (reply) => reply.resume().on("end", done))
+      .end(Buffer.alloc(${UPLOAD_BYTES})));
   };
   process.on("SIGTERM", () => process.exit());
   if (port === "0") exchange("${FAR.internet}");
   else http.createServer(async (request, reply) => {
-    if (request.method === "POST") return request.resume().on("end", () => send(reply, ${DOWNLOAD_BYTES}));
+    if (request.method === "POST") return request.resume().on("end", () => reply.end(Buffer.alloc(${DOWNLOAD_BYTES})));
     if (request.url !== "/") await exchange(request.url.slice(1));
     reply.end();
   }).listen(port);`;
@@ -59,7 +50,8 @@ const FIREWALL = `table inet filter {
 }`;
 
 const test = testUnless(
-  missing("nft", "curl", "wg", "wireguard-go", "/usr/bin/python3", "/usr/lib/cni/bridge") ?? (await whyNoDocker()),
+  missing("nft", "sysctl", "curl", "wg", "wireguard-go", "/usr/bin/python3", "/usr/lib/cni/bridge") ??
+    (await whyNoDocker()),
 );
 let lab: Lab;
 let host: Namespace;
@@ -227,6 +219,7 @@ async function runJob(ID: "docker" | "bridge" | "batch" | "late", port = 0): Pro
 
 beforeAll(async () => {
   lab = await Lab.start(0, { spare: 2 });
+  await lab.preventRetransmissions();
   [host, world] = [lab.space(0), lab.space(1)];
   await wireHosts();
   await host.start("web", "/usr/bin/python3", "-m", "http.server", "--bind=127.0.0.1", "8099");

@@ -99,6 +99,7 @@ async function expectBill(range: readonly string[], jobMib: number, remainderMib
 
 beforeAll(async () => {
   lab = await Lab.start(0, { spare: 3, nomad: 3, consul: { node_meta: { zone: "a" } } });
+  await lab.preventRetransmissions();
   folder = testRunFolder();
   [aws, google, old] = lab.hosts as [Host, Host, Host];
   old.project = await builtRelease(folder, RELEASE_0_5);
