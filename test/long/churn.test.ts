@@ -154,6 +154,7 @@ const looksHealthy = ({
   latencyMs,
   isStalled,
 }: Awaited<ReturnType<typeof healthyNodeValues>>[number]): boolean =>
+  observers > 0 && // The two healthy nodes observe each other.
   (Number.isNaN(reputation) ? observers < MIN_OBSERVERS : reputation >= 0.8) &&
   (Number.isNaN(lossPercent) ? isStalled : lossPercent < 10 && latencyMs > 0);
 
