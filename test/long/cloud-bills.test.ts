@@ -190,8 +190,11 @@ test(
     }
     await expectBills();
     for (const node of NODES) {
-      const { bytesIn, bytesOut } = bill(node);
-      expectWithinOnePercent("uplink", bytesIn + bytesOut, await uplinkBytes(node));
+      // The last download is free, so the dollars can be complete one sample before the bytes.
+      await eventually(async () => {
+        const { bytesIn, bytesOut } = bill(node);
+        expectWithinOnePercent("uplink", bytesIn + bytesOut, await uplinkBytes(node));
+      }, WAIT);
       expect(bill(node, `web-${node}`, `batch-${node}`)).toMatchObject({ incomplete: false });
       const labels = { namespace: "default", nomad_job: `batch-${node}`, destination: "internet" };
       const dollars = await metric(sidecar(node), "hypercore_ibrl_traffic_cost_dollars_total", labels);
