@@ -194,7 +194,10 @@ sideBySide(
       expect(scan).toContain(": 10.77.0.4 > 10.77.0.8\n");
       expect(logOf(two.sidecar).match(/traced a failing flow/g)).toHaveLength(1);
 
-      const { stdout: present } = await one.run("cluster", "report");
+      // Where the report's lines break depends on its figures.
+      const report = async (...args: string[]) =>
+        (await one.run("cluster", "report", ...args)).stdout.replace(/\s+/g, " ");
+      const present = await report();
       // The fault has no ID until the writer has stored its incident.
       const id = await eventually(async () => {
         const { faults: listed } = await one.json<{ faults: ListedFault[] }>("cluster", "faults");
@@ -204,12 +207,12 @@ sideBySide(
       }, WITHIN);
       for (const router of hosts.slice(7)) await router.space.exec("nft", "delete table ip cut");
       const ended = await eventually(async () => {
-        const { stdout } = await one.run("cluster", "report", id);
-        expect(stdout).toContain("The fault has ended");
-        return stdout;
+        const text = await report(id);
+        expect(text).toContain("The fault has ended");
+        return text;
       }, WITHIN);
       for (const part of ["10.77.0.2", "10.77.0.3", "10.77.0.8 (hop 2)", "10.77.0.9 (hop 2)"])
-        for (const report of [present, ended]) expect(report.replace(/\s+/g, " ")).toContain(part);
+        for (const text of [present, ended]) expect(text).toContain(part);
     });
   },
   TEST_TIMEOUT_MS,
