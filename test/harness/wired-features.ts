@@ -12,7 +12,7 @@ import { createWatchdog } from "../../src/features/watchdog/create.js";
 import type { Loops } from "../../src/runtime/loops.js";
 
 /** The writer reads the whole cluster but diagnoses nothing, because most simulated nodes sign made-up links. */
-const NO_FAULTS: Awaited<ReturnType<WriterDeps["observe"]>> = {
+export const NO_FAULTS: Awaited<ReturnType<WriterDeps["observe"]>> = {
   present: [],
   ended: [],
   actions: [],

@@ -8,6 +8,7 @@ import type { Finding } from "../../src/beacon/diagnosis/findings.js";
 import type { ListedFault } from "../../src/cli/faults/fault-list.js";
 import type { VerdictJson } from "../../src/cli/faults/verdict-json.js";
 import { statusLineOf } from "../../src/cli/faults/status-line.js";
+import { leaseKey } from "../../src/features/incidents/store/documents.js";
 import { eventually } from "../harness/cluster.js";
 import { type Host, Lab, type LabOptions, whyNoLab } from "../harness/lab.js";
 import * as faults from "../harness/lab-faults.js";
@@ -69,6 +70,21 @@ function addInputRule({ space }: Host, rule: string): Promise<string> {
   return space.exec("nft", `${chain}; add rule inet faults in iif eth0 ${rule}`);
 }
 
+async function makeWriter(writer: Host, others: readonly Host[]): Promise<void> {
+  const restartOthers = async (flags: string[]) => {
+    for (const host of others) {
+      host.flags = flags;
+      await host.sidecar.restart();
+    }
+  };
+  await restartOthers(["--no-incidents"]);
+  await eventually(async () => {
+    const lease = await writer.agent.getJson(`/v1/kv/${leaseKey("dc1")}?raw`);
+    expect(lease).toMatchObject({ writer: { node: writer.name } });
+  }, WITHIN);
+  await restartOthers([]);
+}
+
 const logOf = (program: { logFile: string } | undefined): string => readFileSync(program?.logFile ?? "", "utf8");
 
 sideBySide(
@@ -106,6 +122,8 @@ sideBySide(
   "TCP: finds a connection that stalls, and does not call an agent down whose gossip port answers",
   () =>
     inLab(3, {}, async ([one, two, three]) => {
+      // A writer cannot see that Consul reports its own node as failed, so host-3 must hand over.
+      await makeWriter(three, [one, two]);
       await faults.drop([[two], [three]], "meta l4proto tcp tcp flags & (syn|rst) == 0");
       await expectStatus(one, "host-2 ↔ host-3 drops TCP.", "TCP connects, but then hangs");
       expect(logOf(one.agent)).not.toMatch(BAD_CONNECTION_LINE);

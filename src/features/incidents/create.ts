@@ -27,6 +27,8 @@ const LARGE_CLUSTER_NODES = 300;
 const FINDING_MEMORY_MS = 300_000;
 /** A writer that has completed no round for this long lets another sidecar take over. */
 const BLIND_AFTER_MS = 45_000;
+/** After a restart of its agent, Consul reports a node as failed for a shorter time. */
+const REPORTED_DOWN_AFTER_MS = 20_000;
 /** A writer that has failed asks for another turn after this time, in which a few others have had theirs. */
 const FAILURE_MEMORY_MS = 200_000;
 /** No message waits this long for a receiver that works. */
@@ -56,9 +58,16 @@ export function createIncidents(
     if (!lease.isHeld) waitedAtMs = clock.monoMs();
     return clock.monoMs() - Math.max(waitedAtMs, writer.recordedAtMs) > BLIND_AFTER_MS;
   };
+  // A sidecar lists its own node as alive whatever Consul reports, so only another one can record a loss of its gossip.
+  let reportedUpAtMs = 0;
+  const isReportedDown = (): boolean => {
+    const fault = watch.registry.sidecars?.get(self.nodeRef?.node ?? "");
+    if (!lease.isHeld || fault?.what !== "node-down") reportedUpAtMs = clock.monoMs();
+    return clock.monoMs() - reportedUpAtMs > REPORTED_DOWN_AFTER_MS;
+  };
   const offer = (): Offer => {
     const nowMs = clock.monoMs();
-    if (core.diagnosis.current?.state === "bad") findingAtMs = nowMs;
+    if (isReportedDown() || core.diagnosis.current?.state === "bad") findingAtMs = nowMs;
     if (isBlind() || self.problems.has("clock") || notifier?.isFailing) failedAtMs = nowMs;
     const hasFailed = nowMs - failedAtMs < FAILURE_MEMORY_MS;
     // A failure counts as a finding too, so that a sidecar of release 0.4 takes over.
