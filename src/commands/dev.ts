@@ -49,7 +49,7 @@ import {
 import { NODE_ZONES, zonesEnvironment, zonesNotice } from "../dev/layouts/zones.js";
 import { execute } from "../dev/binaries/program.js";
 import { writeNomadCommand } from "../dev/agents/nomad-command.js";
-import { waitForMeasurements, waitForNomadClients } from "../dev/listed-nodes.js";
+import { waitForMeasurements, waitForNomadClients } from "../dev/agents/listed-nodes.js";
 import { OPTIONAL_DRIVERS } from "../dev/agents/nomad-agent.js";
 import { connectionVariables, OUTWARD_VARIABLES, sidecarSettings } from "../dev/user-environment.js";
 import { wrapFor } from "../cli/terminal/wrap.js";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { readStatementsFromStateDir } from "../../src/cli/usage/usage-statements.js";
 import { usageDocument } from "../../src/cli/usage/usage.js";
-import { waitForNomadClients } from "../../src/dev/listed-nodes.js";
+import { waitForNomadClients } from "../../src/dev/agents/listed-nodes.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
 import { decisionKey, verifyDecision } from "../../src/policy/decision/decision-document.js";

@@ -1,8 +1,8 @@
 /** Waits until a sidecar of the local cluster lists what the user's next command needs. */
-import { STATE, verifyStatement } from "../beacon/records/envelope.js";
-import { waitFor } from "./agents/readiness.js";
-import type { LocalCluster } from "./local-cluster.js";
-import type { Progress } from "./progress.js";
+import { STATE, verifyStatement } from "../../beacon/records/envelope.js";
+import { waitFor } from "./readiness.js";
+import type { LocalCluster } from "../local-cluster.js";
+import type { Progress } from "../progress.js";
 
 /** The first node must list all sidecars within this time. */
 const ALL_NODES_LISTED_TIMEOUT_MS = 60_000;
