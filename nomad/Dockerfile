@@ -1,6 +1,6 @@
 # Builds the sidecar's image, for nomad/sidecar-docker.nomad.hcl or any runtime with host networking:
 #
-#   docker build --file nomad/Dockerfile --tag hypercore-ibrl:0.13.0 .
+#   docker build --file nomad/Dockerfile --tag hypercore-ibrl:0.14.0 .
 #
 # Everything is built in the first stage, from a clone or `docker build URL`. Mount the state and the token as volumes, so that no layer has them.
 FROM node:24-bookworm-slim AS build

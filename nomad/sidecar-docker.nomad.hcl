@@ -6,7 +6,7 @@
 
 variable "image" {
   type    = string
-  default = "hypercore-ibrl:0.13.0"
+  default = "hypercore-ibrl:0.14.0"
 }
 
 variable "datacenters" {

@@ -11,7 +11,7 @@
 #   3. Push the image to your registry, because Nomad deletes unused local images.
 
 # Name the image that nomad/Dockerfile makes. Change it after each update.
-image = "hypercore-ibrl:0.13.0"
+image = "hypercore-ibrl:0.14.0"
 
 # List the Nomad datacenters to run in.
 datacenters = ["*"]

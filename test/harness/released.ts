@@ -39,7 +39,7 @@ export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
 /** Release 0.11 is the last release whose install registers port 0 in Consul. */
 export const RELEASE_0_11 = "c6c93c8f1dad0a123075e1df74c5c1630706893a";
 /** CI and bench/against-release.ts run beside this release, from which users update. */
-export const LAST_RELEASE = "c34d9de1";
+export const LAST_RELEASE = "4ac27bf7";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */

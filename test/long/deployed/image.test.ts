@@ -19,7 +19,7 @@ import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const BASE = "node:24-bookworm-slim";
-const IMAGE = "hypercore-ibrl:0.13.0";
+const IMAGE = "hypercore-ibrl:0.14.0";
 const JOB = "hypercore-ibrl";
 const NODES = ["node-1", "node-2"];
 const ALL_PINNED = ["node-1 pinned", "node-1 pinned", "node-2 pinned", "node-2 pinned"];
