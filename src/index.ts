@@ -72,7 +72,6 @@ export interface ClusterNode {
   /** Lists what the node can run, such as `docker` or `kvm`. */
   capabilities?: readonly string[];
   workloads?: readonly ClusterWorkload[];
-  /** The sidecar's version is `earlier` for release 0.1, which does not report one. */
   version?: string;
 }
 

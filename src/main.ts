@@ -4,7 +4,7 @@ import { pageServer } from "./api/server/create.js";
 import { createCore } from "./core.js";
 import type { Core, Feature } from "./feature.js";
 import { createBandwidth } from "./features/bandwidth/create.js";
-import { withEarlierDefaults } from "./features/earlier-releases.js";
+import { withEarlierDefaults } from "./features/stored-defaults.js";
 import { createFederation, loadFederationConfig } from "./features/federation/create.js";
 import { createIncidents } from "./features/incidents/create.js";
 import { checkTemplateDirectory, createPinnedWorkloads } from "./features/pinned-workloads/create.js";

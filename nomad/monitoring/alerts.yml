@@ -57,9 +57,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} loses {{ $value | humanizePercentage }} of its probes"
 
-      # The part after `or` is for older sidecars, which export no link faults but only the five-minute average loss.
       - alert: IbrlBadLink
-        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host unless on (instance, peer) hypercore_ibrl_link_silenced or (hypercore_ibrl_link_loss_ratio > 0.02 unless on (instance, peer) hypercore_ibrl_link_fault)
+        expr: hypercore_ibrl_link_fault{fault="loss"} == 1 unless on (instance, peer) ibrl:link_of_bad_host unless on (instance, peer) hypercore_ibrl_link_silenced
         for: 1m
         labels: { severity: warning }
         annotations:

@@ -27,7 +27,6 @@ import {
   type SidecarReport,
   wasAnswered,
 } from "../cli/probe/probe-problem.js";
-import { sidecarCannotProbeText } from "../cli/earlier-releases.js";
 import { SIDECAR_TASK_HELP } from "../cli/command/task-advice.js";
 
 const DURATION_LIMITS_MS = { min: 10, max: 60_000 };
@@ -217,11 +216,7 @@ export default class Probe extends PlainCommand {
       for (const line of [scanHeaderLine(found, at), ...(found.isGuest ? notesBeforeProbing(found) : [])])
         this.log(line);
     };
-    const ask = (name: string) =>
-      requestScan({ host: name, port }, onHost, sidecar).catch((error: unknown) => {
-        if (describeFailure(error, this.ctor).code !== "unimplemented") throw error;
-        return { refusal: "unimplemented", host: undefined };
-      });
+    const ask = (name: string) => requestScan({ host: name, port }, onHost, sidecar);
     let asked = await ask(host);
     if ("refusal" in asked && asked.refusal === "unknown-host") {
       // Consul may know the host by another name, so the request is repeated with its IP address.
@@ -313,8 +308,7 @@ export default class Probe extends PlainCommand {
       };
     } catch (error) {
       if (!(error instanceof Error) || error.name !== "ApiError" || target !== undefined) throw error;
-      const { code, message } = describeFailure(error, this.ctor);
-      return { sidecarReport: { at, failure: code === "unimplemented" ? sidecarCannotProbeText(at) : message } };
+      return { sidecarReport: { at, failure: describeFailure(error, this.ctor).message } };
     }
   }
 

@@ -2,7 +2,7 @@
  * Creates an Evaluator from a policy's bytes. They are a WebAssembly module if they start with its magic number, and
  * otherwise JSON.
  */
-import { readEarlierPolicy } from "./earlier-releases.js";
+import { readEarlierPolicy } from "./first-format.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
 import { readPolicy, type PolicyFile } from "./file/policy-file.js";
 import type { PolicyProblem } from "./file/read-fields.js";

@@ -295,13 +295,13 @@ export const ALERT_CASES: AlertCase[] = [
     ],
   },
   {
-    title: "only a sidecar that signs no faults is judged by a link's average loss",
+    title: "a link's average loss raises no alert without a signed fault",
     input: [
       ...running("a", "b"),
       link("a", "c", "loss", "0x200"),
       ...["a", "b"].map((by) => metric("link_loss_ratio", by, { peer: "c", direction: "to" }, "0.5x200")),
     ],
-    fires: [["IbrlBadLink", sidecarLabels("b", { peer: "c", direction: "to" }), "b loses packets on its link with c"]],
+    fires: [],
   },
   {
     title: "a sidecar that left Consul fires, unless it has returned",

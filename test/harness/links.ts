@@ -68,6 +68,13 @@ export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkRepor
   };
 }
 
+/** Returns a link report whose node has signed the loss of these probes as a fault. */
+export function lossyLinkReport(peerSeed: number, forwardLost: number, backwardLost = 0, sent = 64): SignedLinkReport {
+  const lost = forwardLost + backwardLost;
+  const faults = [{ what: "loss", sinceMs: NOW_MS - 60_000, lossRatio: lost / sent }] as const;
+  return linkReportAbout(peerSeed, { sent, received: sent - lost, direction: { forwardLost, backwardLost }, faults });
+}
+
 /** Returns the link report of a node that replies to the peer's probes but sends none itself. */
 export const reflectorLinkReport = (
   peerSeed: number,

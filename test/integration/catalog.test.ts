@@ -127,8 +127,7 @@ describe("Consul DNS", () => {
   });
 });
 
-test("service registration: has the agent's address or --advertise-addr, and port 0 while gRPC is on loopback", async () => {
-  // The test uses the catalog endpoint, because the health endpoint omits a port of 0.
+test("service registration: has the agent's address or --advertise-addr, and the discard port while gRPC is on loopback", async () => {
   const found = await server.consul.getJson<{ Node: string; ServiceAddress: string; ServicePort: number }[]>(
     "/v1/catalog/service/ibrl-beacon",
   );
@@ -136,9 +135,9 @@ test("service registration: has the agent's address or --advertise-addr, and por
     .map(({ Node, ServiceAddress, ServicePort }) => [Node, ServiceAddress, ServicePort] as const)
     .sort(([a], [b]) => (a < b ? -1 : 1));
   expect(places).toEqual([
-    ["node-1", cluster.nodes[0]?.address, 0],
-    ["node-2", cluster.nodes[1]?.address, 0],
-    ["node-3", ADVERTISED_ADDRESS, 0],
+    ["node-1", cluster.nodes[0]?.address, 9],
+    ["node-2", cluster.nodes[1]?.address, 9],
+    ["node-3", ADVERTISED_ADDRESS, 9],
   ]);
 });
 

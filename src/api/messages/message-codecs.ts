@@ -7,7 +7,6 @@ import { pathTraceField } from "../../beacon/records/codecs/link-codec.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
 import type { ScanFigures } from "../../sidecar/probe/scan/on-demand-scan.js";
-import { fromRelease03ScanRounds, toRelease03ScanRounds } from "./earlier-releases.js";
 
 /** `consulStatus` is any string here, because a sidecar of a later release can send new values. */
 export type ProbedHost = Omit<ProbedNode, "consulStatus"> & { consulStatus: string };
@@ -42,7 +41,7 @@ export const PROBED_HOST_CODEC = messageCodec<ibrl.v1.ProbedHost.$Properties, Pr
   isGuest: flag,
 });
 
-const SCAN_FIELDS_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
+export const SCAN_FIGURES_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigures>({
   sent: number,
   lost: number,
   newFlows: number,
@@ -61,11 +60,3 @@ const SCAN_FIELDS_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, ScanFigu
   startedAtMs: optional(number),
   sourceAddress: optional(text),
 });
-
-export const SCAN_FIGURES_CODEC: typeof SCAN_FIELDS_CODEC = {
-  read: (figures) => {
-    const isRelease03 = !figures.sent && Boolean(figures.rounds);
-    return { ...SCAN_FIELDS_CODEC.read(figures), ...(isRelease03 && fromRelease03ScanRounds(figures)) };
-  },
-  write: (figures) => ({ ...SCAN_FIELDS_CODEC.write(figures), ...toRelease03ScanRounds(figures) }),
-};

@@ -68,7 +68,6 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
     calls,
     onResponse: (path, code) => metrics.apiRequest("grpc", path, code),
   });
-  let grpcPort: number | undefined;
   const status = () => ({ ...readyStatus(self, agents), ...featureStatus() });
   const readiness = { status, hasJoined: () => (settings.isController ? status().ready : self.hasPublished) };
   const shared = { insecureBind, guard, logger, reader: view, readiness, registry: metrics.registry };
@@ -76,7 +75,6 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
   const http = new HttpApi({
     ...shared,
     calls,
-    grpcPort: () => (settings.tls?.grpc === true ? undefined : grpcPort),
     bind: settings.httpBind,
     hostNames: () => [...settings.httpHostNames, ...ownHostNames(self, agents)],
     page: { live, history, nowMs: () => clock.nowMs() },
@@ -86,7 +84,6 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
   return {
     open: async () => {
       const grpcAddress = await grpc.start();
-      grpcPort = grpcAddress.port;
       const addresses = { grpc: formatHostPort(grpcAddress), http: formatHostPort(await http.start()) };
       await health?.start();
       const { identity, epoch, key } = self;

@@ -18,11 +18,6 @@ export interface RouteContext {
   registry: Registry;
   /** Absent in a server without the web UI. */
   page?: PageSource;
-  /**
-   * Returns this sidecar's gRPC port, or undefined if that port uses mTLS. With undefined, the HTTP server refuses gRPC
-   * methods, so that it does not bypass mTLS.
-   */
-  grpcPort?: () => number | undefined;
 }
 
 export interface HttpRequest {

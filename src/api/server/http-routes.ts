@@ -4,10 +4,8 @@
  */
 import { join } from "node:path";
 import { readFile } from "node:fs/promises";
-import { protobufRoute } from "./earlier-releases.js";
 import { buildListResponse } from "../messages/contract.js";
-import { legacyJson } from "../messages/legacy-json.js";
-import { type ClusterReader, listCall, ListDefinition } from "./cluster-reader.js";
+import { vistaraJson } from "../messages/vistara-json.js";
 import {
   type HttpRequest,
   READ_METHODS,
@@ -21,7 +19,7 @@ import {
   type ReadHandler,
 } from "./http-route.js";
 
-export function coreRoutes(reader: ClusterReader): Routes {
+export function coreRoutes(): Routes {
   return {
     "/": { methods: READ_METHODS, read: staticFileHandler("index.html", "text/html; charset=utf-8") },
     "/page/app.js": { methods: READ_METHODS, read: staticFileHandler("app.js", "text/javascript; charset=utf-8") },
@@ -33,7 +31,6 @@ export function coreRoutes(reader: ClusterReader): Routes {
     "/metrics": { methods: READ_METHODS, read: serveMetrics },
     "/healthz": { methods: READ_METHODS, read: () => jsonResponse(200, { status: "alive" }) },
     "/readyz": { methods: READ_METHODS, read: serveReadiness },
-    [ListDefinition.path]: protobufRoute(ListDefinition, listCall(reader)),
   };
 }
 
@@ -54,17 +51,14 @@ export function findRoute(
 
 async function serveList({ reader }: RouteContext, { signal }: HttpRequest): Promise<HttpResponse> {
   const list = buildListResponse(await reader.list({ signal }), reader.outages?.(), reader.cache);
-  return jsonResponse(200, { response: legacyJson({ ...list, warnings: reader.warnings?.() }) });
+  return jsonResponse(200, { response: vistaraJson({ ...list, warnings: reader.warnings?.() }) });
 }
 
 async function serveMetrics({ registry }: RouteContext): Promise<HttpResponse> {
   return { status: 200, body: await registry.metrics(), contentType: registry.contentType };
 }
 
-/**
- * With `?joined`, the status says whether this process has ever joined Consul, which a rollout waits for. It is a
- * parameter and not a path, so that earlier releases pass the same check once they are ready.
- */
+/** With `?joined`, the status says whether this process has ever joined Consul, which a rollout waits for. */
 function serveReadiness({ readiness }: RouteContext, { query }: HttpRequest): HttpResponse {
   const status = readiness.status();
   const passes = query.has("joined") ? readiness.hasJoined?.() === true : status.ready;

@@ -88,7 +88,7 @@ export class HttpApi {
   #isShuttingDown = false;
 
   constructor(private readonly options: HttpApiOptions) {
-    const routes = [coreRoutes(options.reader), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
+    const routes = [coreRoutes(), ...(options.calls ?? []).map((feature) => feature.routes ?? {})];
     const all = routes.flatMap((byPath) => Object.entries(byPath));
     this.#routes = new Map(all.filter(([path, route]) => ROUTE_FILTERS[options.kind ?? "http"](path, route)));
     this.#limits = { ...HTTP_LIMITS, ...options.limits };

@@ -30,8 +30,10 @@ export type FindingKind = (typeof FINDING_KINDS)[number];
 export const FAULT_LEVELS = ["bad", "degraded"] as const;
 export type FaultLevel = (typeof FAULT_LEVELS)[number];
 
-/** Programs written for release 0.2 know only these kinds of findings. */
-export type Release02FindingKind = "no-answer" | "loss" | "slow" | "disputed";
+/** The label values of the metric `hypercore_ibrl_link_fault`, worst first. */
+export const BASIC_LINK_FAULTS = ["no-answer", "loss", "slow"] as const;
+/** The coarse class of a kind, for the JSON field `what`. */
+export type BasicKind = (typeof BASIC_LINK_FAULTS)[number] | "disputed";
 
 export type FaultFigures = Omit<LinkFault, "what" | "sinceMs" | "lossRatio"> & { lossRatio: number };
 
@@ -60,7 +62,7 @@ interface Kind {
   explainedBy: readonly FindingKind[];
   /** Returns a number that grows in proportion to the fault. Without it, all faults of the kind are equally large. */
   sizeOf?(fault: FaultFigures): number;
-  release02: Release02FindingKind;
+  basicKind: BasicKind;
   /** The verb phrases that follow one subject, several subjects, and a fault that has ended. `short` is for tables. */
   words: { one: string; several: string; past: string; short: string };
   /** Returns a text such as `12 % loss`. */
@@ -110,7 +112,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     testMs: 60_000,
     explainedBy: [],
     sizeOf: ({ lossRatio }) => lossRatio,
-    release02: "loss",
+    basicKind: "loss",
     words: words("has a bad path", "have bad paths", "had a bad path", "bad path"),
     figuresText: ({ shareRatio = 0, lossRatio }) =>
       `${percentText(shareRatio)} of the flows ${lossRatio > 0.9 ? "fail" : `have ${percentText(lossRatio)} loss`}`,
@@ -121,7 +123,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "probes",
     // Dead paths let other flows pass, and this fault is signed only while no flow does.
     explainedBy: [],
-    release02: "no-answer",
+    basicKind: "no-answer",
     words: words("cannot be probed", "cannot be probed", "could not be probed", "probes blocked"),
     figuresText: () => "no reply to probes, although TCP works",
     cure: ({ where, scope }) =>
@@ -132,7 +134,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { bad: "no-answer", degraded: "interruption" },
     test: "probes",
     explainedBy: ["some-paths", "probe-port"],
-    release02: "no-answer",
+    basicKind: "no-answer",
     words: words("does not answer", "do not answer", "did not answer", "no answer"),
     figuresText: () => "no answer",
   },
@@ -140,7 +142,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { bad: "new-flows" },
     test: "scan",
     explainedBy: DEAD_LINK,
-    release02: "loss",
+    basicKind: "loss",
     words: words("drops new connections", "drop new connections", "dropped new connections", "no new flows"),
     figuresText: () => "existing flows work, but new ones fail",
     cure: newFlowsCure,
@@ -149,7 +151,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { degraded: "host-stalled" },
     test: "probes",
     explainedBy: DEAD_LINK,
-    release02: "slow",
+    basicKind: "slow",
     words: words("stalls", "stall", "stalled"),
     figuresText: ({ rttUs = 0 }) => `probes waited for ${Math.round(rttUs / 1e6)} s`,
     cure: ({ node }) =>
@@ -162,7 +164,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "probes",
     explainedBy: ["some-paths", ...DEAD_LINK],
     sizeOf: ({ lossRatio }) => lossRatio,
-    release02: "loss",
+    basicKind: "loss",
     words: words("loses packets", "lose packets", "lost packets"),
     figuresText: ({ lossRatio }) => `${percentText(lossRatio)} loss`,
   },
@@ -170,7 +172,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { bad: "large-packets" },
     test: "scan",
     explainedBy: DEAD_LINK,
-    release02: "loss",
+    basicKind: "loss",
     words: words("drops large packets", "drop large packets", "dropped large packets"),
     figuresText: ({ packetBytes, shareRatio }) =>
       shareRatio === undefined
@@ -185,7 +187,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: {},
     test: "scan",
     explainedBy: DEAD_LINK,
-    release02: "loss",
+    basicKind: "loss",
     words: words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
     figuresText: tcpText,
     cure: ({ where }) =>
@@ -195,7 +197,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { bad: "tcp" },
     test: "scan",
     explainedBy: ["new-flows", ...DEAD_LINK],
-    release02: "loss",
+    basicKind: "loss",
     words: words("drops TCP", "drop TCP", "dropped TCP"),
     figuresText: tcpText,
     cure: ({ where, worst }) =>
@@ -208,7 +210,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { bad: "flapping" },
     test: "probes",
     explainedBy: ["some-paths", ...DEAD_LINK],
-    release02: "loss",
+    basicKind: "loss",
     words: words("is flapping", "are flapping", "flapped", "flapping"),
     figuresText: ({ interruptions = 0 }) => `${interruptions} interruptions`,
   },
@@ -217,7 +219,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     test: "baseline",
     explainedBy: DEAD_LINK,
     sizeOf: ({ rttUs = 0, usualUs = 0 }) => rttUs - usualUs,
-    release02: "slow",
+    basicKind: "slow",
     words: words("is slow", "are slow", "was slow", "slow"),
     figuresText: delayText,
   },
@@ -225,7 +227,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: { degraded: "late-tail" },
     test: "probes",
     explainedBy: DEAD_LINK,
-    release02: "slow",
+    basicKind: "slow",
     words: words("delays some packets", "delay some packets", "delayed some packets", "late packets"),
     figuresText: (fault) => `${percentText(fault.shareRatio ?? 0)} of the round trips take ${delayText(fault)}`,
     cure: ({ where }) => `Look for a full queue on the path ${where}, or for a busy CPU.`,
@@ -234,7 +236,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: {},
     test: "probes",
     explainedBy: DEAD_LINK,
-    release02: "disputed",
+    basicKind: "disputed",
     words: words("has disputed measurements", "have disputed measurements", "was disputed", "contradicted"),
     figuresText: () => "the two nodes report different results for the same probes",
   },
@@ -242,7 +244,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: {},
     test: "probes",
     explainedBy: [],
-    release02: "no-answer",
+    basicKind: "no-answer",
     words: cutOffWords("Consul"),
     figuresText: () => "no new results in Consul",
     cure: ({ node }) =>
@@ -252,7 +254,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: {},
     test: "probes",
     explainedBy: [],
-    release02: "no-answer",
+    basicKind: "no-answer",
     words: cutOffWords("Nomad"),
     figuresText: () => "no heartbeat",
   },
@@ -260,7 +262,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     codes: {},
     test: "probes",
     explainedBy: [],
-    release02: "slow",
+    basicKind: "slow",
     words: words("is too busy to measure reliably", "are too busy to measure reliably", "was too busy", "too busy"),
     figuresText: () => "its sidecar stalls",
     cure: ({ node }) => `Check the CPU load of ${node}, and the values in \`hypercore cluster links\`.`,

@@ -12,13 +12,13 @@ import {
   type FaultLevel,
   FAULT_CLASSIFICATION,
   KINDS,
-  type Release02FindingKind,
+  type BasicKind,
 } from "./kinds.js";
 
 export interface LinkIssue extends Omit<LinkFault, "what" | "sinceMs"> {
   kind: FindingKind;
   level: FaultLevel;
-  what: Release02FindingKind;
+  what: BasicKind;
   /** `from` and `to` give the direction with more loss. If that is unknown, `from` is a node that probes the link. */
   from: LinkNode;
   to: LinkNode;
@@ -74,14 +74,10 @@ export function isSlow(rttUs: number, usualUs: number): boolean {
   return rttUs >= SLOW_RTT_FACTOR * usualUs && rttUs - usualUs >= MIN_SLOW_EXTRA_US;
 }
 
-/**
- * Returns the link's faults, one for each kind, worst first. If both nodes run release 0.1, which signs no faults, the
- * link's loss and round-trip time decide.
- */
+/** Returns the link's faults, one for each kind, worst first. */
 export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIssue[] {
   const { a, b, fromA, fromB, aToBLossRatio = 0, bToALossRatio = 0, probedBy } = link;
   if (probedBy === undefined) return [];
-  const isJudged = fromA?.report.faults !== undefined || fromB?.report.faults !== undefined;
   const isBack = aToBLossRatio === bToALossRatio ? probedBy === "b" : bToALossRatio > aToBLossRatio;
   const claims: LinkIssue[] = [];
   const claim = (fault: ReportedFault, ...signers: LinkNode[]): void => {
@@ -90,7 +86,7 @@ export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIss
     const isLosing = fault.kind === "loss" && fault.untilMs === undefined && link.lossRatio !== 1;
     const oneWayLossRatio = isLosing ? oneWayLossOf(link) : undefined;
     claims.push({
-      what: KINDS[fault.kind].release02,
+      what: KINDS[fault.kind].basicKind,
       from,
       to,
       ...withCurrentValues(fault, link),
@@ -106,8 +102,7 @@ export function linkIssuesOf(link: LinkView, options: LinkIssueOptions): LinkIss
   for (const fault of activeFaults(fromA, a, b, options)) claim(fault, a);
   for (const fault of activeFaults(fromB, b, a, options)) claim(fault, b);
   // A fault that is computed from both reports counts as signed by both ends.
-  for (const fault of [isJudged ? undefined : inferFaultFromValues(link), faultFromDispute(link)])
-    if (fault !== undefined) claim(fault, a, b);
+  if (provesFalseReport(link.reason)) claim({ kind: "disputed", level: "bad" }, a, b);
   return mergeClaims(claims);
 }
 
@@ -143,7 +138,7 @@ export function issueFromFault(
   const { kind } = FAULT_CLASSIFICATION[what];
   const level = isInGracePeriod ? "degraded" : FAULT_CLASSIFICATION[what].level;
   const signers = [{ node: from.name, level }];
-  return { kind, level, what: KINDS[kind].release02, from, to, lossRatio: 0, ...fault, signers };
+  return { kind, level, what: KINDS[kind].basicKind, from, to, lossRatio: 0, ...fault, signers };
 }
 
 function activeFaults(
@@ -189,19 +184,6 @@ function oneWayLossOf({ aToBLossRatio = 0, bToALossRatio = 0, fromA, fromB }: Li
   const [more, less] = [Math.max(aToBLossRatio, bToALossRatio), Math.min(aToBLossRatio, bToALossRatio)];
   const lost = [fromA, fromB].reduce((sum, end) => sum + (end ? end.report.sent - end.report.received : 0), 0);
   return lost >= MIN_LOST_FOR_DIRECTION && less < more * MAX_RETURN_LOSS_SHARE ? more : undefined;
-}
-
-/** Judges a link by its values. This is needed only if both ends run release 0.1, which signs no faults. */
-function inferFaultFromValues({ rtt, lossRatio = 0, estimateUs: usualUs }: LinkView): ReportedFault | undefined {
-  if (rtt === undefined && lossRatio === 1) return FAULT_CLASSIFICATION["no-answer"];
-  if (isLossy(lossRatio)) return FAULT_CLASSIFICATION.loss;
-  return rtt && usualUs !== undefined && isSlow(rtt.p50Us, usualUs)
-    ? { ...FAULT_CLASSIFICATION.slow, usualUs }
-    : undefined;
-}
-
-function faultFromDispute({ reason }: LinkView): ReportedFault | undefined {
-  return provesFalseReport(reason) ? { kind: "disputed", level: "bad" } : undefined;
 }
 
 /** Returns whether the link gets no reply to its probes. */

@@ -18,7 +18,6 @@ import { type DisputeReason, provesFalseReport, type JoinedLink, joinReports } f
 import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { type Coordinate, DEFAULT_SKEW_MS, type CurrentLinkValues, type SignedLinkReport } from "../records/record.js";
-import { deriveCurrentLinkValues } from "../earlier-releases.js";
 
 export const LINK_STATES = ["agreed", "disputed", "unconfirmed", "estimated", "unknown"] as const;
 export type LinkState = (typeof LINK_STATES)[number];
@@ -274,7 +273,7 @@ function combineCurrentValues(
   fromB: LinkEnd | undefined,
   fiveMinutes: LinkValues,
 ): LinkValues {
-  const [a, b] = [currentValuesOfEnd(fromA, fromB), currentValuesOfEnd(fromB, fromA)];
+  const [a, b] = [currentValuesOfEnd(fromA), currentValuesOfEnd(fromB)];
   const lossRatio = maxDefined(a?.lossRatio, b?.lossRatio) ?? 0;
   const p50Us = maxDefined(a?.rtt?.p50Us, b?.rtt?.p50Us);
   const p95Us = maxDefined(a?.rtt?.p95Us, b?.rtt?.p95Us);
@@ -312,10 +311,11 @@ function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
   return { aToBLossRatio: way(aToB), bToALossRatio: way(bToA) };
 }
 
-/** Returns an end's current values, or undefined if it sends no probes. */
-function currentValuesOfEnd(end: LinkEnd | undefined, other: LinkEnd | undefined): CurrentLinkValues | undefined {
+/** Returns an end's current values, or undefined if it sends no probes. Without a recent probe, its window counts. */
+function currentValuesOfEnd(end: LinkEnd | undefined): CurrentLinkValues | undefined {
   if (end?.loss === undefined) return undefined;
-  return end.report.present ?? deriveCurrentLinkValues(end.report, end.loss.ratio, other?.report);
+  const { present, rtt, jitterUs } = end.report;
+  return present ?? omitUndefined({ lossRatio: end.loss.ratio, rtt, jitterUs });
 }
 
 /**

@@ -23,7 +23,6 @@ import {
 import { isTrusted, type NodeView, type Reputation, type Uptime } from "../trust/node-view.js";
 import type { Rotation } from "../records/rotation.js";
 import { createFirstKeyLookup } from "../trust/rotation-chain.js";
-import { RELEASE_0_1_RTT_COMPARISON } from "../earlier-releases.js";
 import { groupByKey } from "../../base/group-by.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { medianUptime } from "./uptime.js";
@@ -55,9 +54,9 @@ export interface ReputationOptions {
 
 /** The version of the current scoring rules. */
 export const SCORING_RULES_VERSION = 2;
-/** Only version 1 of the rules counts differing round-trip times as a dispute. */
+/** Only version 1 of the rules, by which old exports are recomputed, counts differing round-trip times as a dispute. */
 const RTT_DISPUTE_BY_RULES_VERSION: Partial<Record<number, typeof rttsDisagree>> = {
-  1: (a, b) => rttsDisagree(a, b, RELEASE_0_1_RTT_COMPARISON),
+  1: (a, b) => rttsDisagree(a, b, { toleranceUs: 1_000, minReplies: 0 }),
 };
 
 export interface ScoredNode {

@@ -106,7 +106,6 @@ export class MemberTest {
       id: "",
       key: new Uint8Array(),
       isFailed: false,
-      pacesScans: true,
     };
     this.#scan = new LinkScan(target, { network, clock: deps.clock, random: deps.random });
   }

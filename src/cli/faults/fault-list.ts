@@ -107,7 +107,7 @@ export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[],
   return [
     ...outages.map(({ kind, sinceMs, untilMs, text, id }) => ({ what: kind, hosts: [], sinceMs, untilMs, text, id })),
     ...entries.map((entry) => ({
-      what: entry.lost?.what ?? KINDS[entry.finding.kind].release02,
+      what: entry.lost?.what ?? KINDS[entry.finding.kind].basicKind,
       hosts: entry.finding.nodes,
       sinceMs: entry.sinceMs ?? (entry.lost && !entry.silence ? entry.lost : entry.finding).sinceMs ?? null,
       untilMs: entry.untilMs ?? null,

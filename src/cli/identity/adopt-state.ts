@@ -20,7 +20,7 @@ import { makeStateDir, readPrivateFile, writeAtomically } from "../../sidecar/di
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
 import { DECISION_LIST_FILE } from "../../features/placement/policies/decision-list.js";
 import { NOTICE_FILE } from "../../features/incidents/notify/notice-file.js";
-import { EARLIER_DEFAULTS_FILE } from "../../features/earlier-releases.js";
+import { EARLIER_DEFAULTS_FILE } from "../../features/stored-defaults.js";
 import { EPOCH_FILE, readEpoch } from "../../sidecar/disk/epoch.js";
 import { EVIDENCE_FILE } from "../../sidecar/disk/evidence-file.js";
 import { PORT_SPEEDS_FILE } from "../../sidecar/measure/counters/port-speeds.js";
@@ -31,7 +31,7 @@ import { OBSERVATION_FILE } from "../../sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../sidecar/disk/pin-file.js";
 import { NEXT_KEY_FILE, ROTATIONS_FILE } from "../../sidecar/disk/rotation-files.js";
 import { RUN_LOGS, TRAFFIC_REPORTS } from "../../features/signed-series.js";
-import { LAST_POLICY_HASH_FILE } from "../../features/placement/earlier-releases.js";
+import { LAST_POLICY_HASH_FILE } from "../../features/placement/policies/last-policy-hash.js";
 import { PROBE_KEY_FILE } from "../../sidecar/probe/probe-keys.js";
 import { ALLOW_LIST_FILE } from "../../sidecar/watch/trust/allow-list-watch.js";
 import { CommandError } from "../command/command-error.js";

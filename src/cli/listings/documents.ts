@@ -70,7 +70,6 @@ export function nodeIdentityJson(view: NodeView) {
     current: isCurrent(view),
     /** Names the cluster policy that the node applies. */
     policy,
-    /** The sidecar's version is `earlier` for release 0.1, which does not report one. */
     version,
   });
 }

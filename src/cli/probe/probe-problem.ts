@@ -4,7 +4,6 @@ import type { PingResult } from "../../sidecar/probe/thread/ping.js";
 import { ON_DEMAND_LIMITS } from "../../sidecar/probe/probe-settings.js";
 import { printable } from "../terminal/printable.js";
 import { pluralize } from "../terminal/format-values.js";
-import { LARGE_CLUSTER_PROBE_HINT } from "../earlier-releases.js";
 
 export interface ProbedTarget {
   /** Holds the host as the user typed it. */
@@ -140,17 +139,16 @@ function clusterNodeNoReplyText(
   report: SidecarReport,
 ): string | undefined {
   if (report.refusal !== undefined) return clusterNodeRefusalText(report);
-  const { node: name = "", consulStatus = "", isKnown = true, isGuest = false } = report;
+  const { node: name = "", consulStatus = "" } = report;
   const node = printable(name);
   if (node === "" || (summary.sent === 0 && unreachable === undefined)) return undefined;
   if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
   if (unreachable === "ECONNREFUSED")
     return `No program uses UDP port ${port} on ${node} (${address}). Start the sidecar there.`;
   if (unreachable !== undefined) return undefined;
-  const older = isGuest && !isKnown ? ` ${LARGE_CLUSTER_PROBE_HINT}` : "";
   return (
     `Consul does not report ${node} as down. ` +
-    `Its sidecar has stopped, or a firewall blocks UDP port ${port}.${older}\n${STATELESS_FIREWALL_HINT}`
+    `Its sidecar has stopped, or a firewall blocks UDP port ${port}.\n${STATELESS_FIREWALL_HINT}`
   );
 }
 

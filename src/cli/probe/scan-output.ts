@@ -19,7 +19,6 @@ import {
   STATELESS_FIREWALL_HINT,
   type SidecarReport,
 } from "./probe-problem.js";
-import { sidecarCannotScanText } from "../earlier-releases.js";
 
 const TEST_TITLES = {
   reply: "reply",
@@ -123,10 +122,9 @@ export function scanText({ checks, result, target, trace }: ScanDocument): strin
 export function scanRefusalText(given: string, report: SidecarReport): string {
   const { at, refusal, node = given } = report;
   const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
-  if (refusal === "unimplemented") return `${sidecarCannotScanText(at)} ${instead}`;
   if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
   if (refusal === "peer-takes-no-scans")
-    return `${node} cannot be scanned: its sidecar is release 0.2 or older, or runs with --probe-scans off. ${instead}`;
+    return `${node} cannot be scanned: its sidecar runs with --probe-scans off. ${instead}`;
   return clusterNodeRefusalText(report) ?? whySidecarDidNotProbe(given, report);
 }
 
@@ -245,7 +243,7 @@ function linkFaultAdvice(kind: FindingKind, { node }: ProbedHost, figures: Parti
   const worst: LinkIssue = {
     kind,
     level: "bad",
-    what: KINDS[kind].release02,
+    what: KINDS[kind].basicKind,
     lossRatio: 0,
     ...figures,
     signers: [],

@@ -10,7 +10,6 @@ import {
 } from "../../beacon/trust/node-view.js";
 import { internetPriceByTariff, knownPrice } from "../../beacon/records/prices.js";
 import { bandwidthKbit, freeBandwidthKbit, type LatencySource } from "../../beacon/records/record.js";
-import { VERSION_OF_RELEASE_0_1 } from "../earlier-releases.js";
 
 export type NodeDisplayValues = ReturnType<typeof nodeDisplayValues>;
 
@@ -62,7 +61,7 @@ export function nodeDisplayValues(view: NodeView) {
     workloads: state?.workloads,
     policy: state?.policy,
     /** The sidecar's version is undefined if the node has no state record. */
-    version: state === undefined ? undefined : (state.version ?? VERSION_OF_RELEASE_0_1),
+    version: state?.version,
     /** The beacon's age is negative if the node's clock is slightly ahead. */
     ageMs: beacon?.ageMs,
   };

@@ -3,17 +3,13 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
 import { MAX_RESPONSE_BYTES } from "../../api/client/client.js";
 import { type CallOptions, streamOverGrpc } from "../../api/client/grpc-call.js";
-import { ApiError } from "../../api/messages/api-error.js";
 import { BillsDefinition } from "../../api/messages/service-definition.js";
-import { groupByKey } from "../../base/group-by.js";
 import { isWithinQuery } from "../../beacon/proofs/monthly-total.js";
-import { USAGE_PREFIX } from "../../beacon/records/consul-documents.js";
 import { verifyStatement } from "../../beacon/records/envelope.js";
 import { type Rotation, verifyRotation } from "../../beacon/records/rotation.js";
 import { AllowListStore } from "../../beacon/trust/allow-list.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { PIN_TERMS } from "../../beacon/trust/pin-terms.js";
-import { storedRecordsViaSidecar } from "../../features/placement/api/policy-client.js";
 import { type BillQuery, readStoredUsage } from "../../features/traffic/bill/stored-usage.js";
 import {
   type BilledNode,
@@ -27,7 +23,6 @@ import type { SourceFlags } from "../command/flags/flags.js";
 import { type CheckedStatements, toCheckedStatements } from "./usage-statements.js";
 import { readerTrustFromFlags, readNodes, withSource } from "../sources/source.js";
 import { readAllowListDocument } from "../sources/allow-list-document.js";
-import { printWarning } from "../terminal/wrap.js";
 
 const FIRST_NODE_TIMEOUT_MS = 30_000;
 
@@ -41,11 +36,10 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
     const assumedJobless: string[] = [];
     const rotations: Rotation[] = [];
     let views: NodeView[] | undefined;
-    const readViews = async () => (views ??= await readNodes(source));
     const stored =
       endpoint.kind === "consul"
         ? readFromConsul(endpoint.consul, flags, query)
-        : readFromSidecar(endpoint.options, query, readViews);
+        : readFromSidecar(endpoint.options, query);
     for await (const {
       documents,
       trustedKey,
@@ -60,7 +54,9 @@ export function readStatementsFromCluster(flags: SourceFlags, query: BillQuery):
       }
       // A token that may not read the pins trusts a running node on first use.
       const needsBeacon = trustedKey === undefined && documents.length > 0;
-      const keys = needsBeacon ? keysOfBeacon(node, await readViews()) : { trustedKey, rotations: pinnedRotations };
+      const keys = needsBeacon
+        ? keysOfBeacon(node, (views ??= await readNodes(source)))
+        : { trustedKey, rotations: pinnedRotations };
       verified.addNode({ documents, terms, ...node, ...keys });
       nodes.push(node);
       rotations.push(...keys.rotations);
@@ -85,21 +81,12 @@ async function* readFromConsul(consul: ConsulApi, flags: SourceFlags, query: Bil
   yield* readStoredUsage({ consul, datacenter, trust: { mode, lists }, pins: [], nowMs: Date.now() }, query);
 }
 
-async function* readFromSidecar(
-  sidecar: CallOptions,
-  query: BillQuery,
-  readViews: () => Promise<NodeView[]>,
-): AsyncGenerator<NodeUsage> {
+async function* readFromSidecar(sidecar: CallOptions, query: BillQuery): AsyncGenerator<NodeUsage> {
   const range = { node: query.node ?? "", from_ms: query.fromMs, to_ms: query.toMs };
   const request = { range, monthly_totals: query.monthlyTotals !== "never", with_assumed_jobless: true };
   const limits = { maxBytes: MAX_RESPONSE_BYTES, firstMs: FIRST_NODE_TIMEOUT_MS };
-  try {
-    for await (const message of streamOverGrpc(BillsDefinition.Read, request, sidecar, limits))
-      yield decodeNodeUsage(message);
-  } catch (error) {
-    if (!(error instanceof ApiError) || error.code !== "unimplemented") throw error;
-    yield* readFromEarlierSidecar(sidecar, query, await readViews());
-  }
+  for await (const message of streamOverGrpc(BillsDefinition.Read, request, sidecar, limits))
+    yield decodeNodeUsage(message);
 }
 
 function decodeNodeUsage(message: ibrl.v1.NodeUsage.$Properties): NodeUsage {
@@ -118,22 +105,4 @@ function decodeNodeUsage(message: ibrl.v1.NodeUsage.$Properties): NodeUsage {
     terms: terms.ok ? terms.signed : undefined,
     documents: (message.documents ?? []).map(({ name, value }) => ({ name: name ?? "", value: value ?? none })),
   };
-}
-
-/** A sidecar up to release 0.5 serves only traffic reports, and only the keys of running sidecars. */
-async function* readFromEarlierSidecar(
-  sidecar: CallOptions,
-  query: BillQuery,
-  views: readonly NodeView[],
-): AsyncGenerator<NodeUsage> {
-  printWarning("this sidecar is too old to serve monthly totals and stopped nodes. Add --consul.");
-  const reports = await storedRecordsViaSidecar(sidecar).usage(query);
-  const byNode = groupByKey(reports, ({ name }) => name.slice(USAGE_PREFIX.length, name.lastIndexOf("/")));
-  const members = views
-    .filter(({ name }) => name === (query.node ?? name))
-    .map(({ datacenter, name }) => `${datacenter}/${name}`);
-  for (const id of new Set([...byNode.keys(), ...members])) {
-    const [datacenter = "", node = ""] = id.split("/");
-    yield { node, datacenter, state: "running", trustedKey: undefined, rotations: [], documents: byNode.get(id) ?? [] };
-  }
 }

@@ -3,7 +3,7 @@ import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
 import { type ClusterPolicy, readClusterPolicy } from "./policies/cluster-policy.js";
-import { wasLastClusterPolicy } from "./earlier-releases.js";
+import { wasLastClusterPolicy } from "./policies/last-policy-hash.js";
 import { createPlacementMetrics, type PlacementMetrics } from "./metrics.js";
 import type { PlacementSettings } from "./settings.js";
 

@@ -1,7 +1,7 @@
 /** Builds the parts of placement that evaluate and store policies. */
 import type { Core } from "../../feature.js";
 import type { PolicyService } from "./api/policy-calls.js";
-import { storeClusterPolicyHash } from "./earlier-releases.js";
+import { storeClusterPolicyHash } from "./policies/last-policy-hash.js";
 import type { PlacementConfig } from "./config.js";
 import { Decisions } from "./policies/decisions.js";
 import { PolicyQueries } from "./policies/policy-queries.js";

@@ -34,8 +34,6 @@ export interface StoredRecords {
   /** Returns the signed records of all policies, ordered by name. */
   policies(options?: ReadOptions): Promise<StoredDocument[]>;
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
-  /** Returns the matching traffic reports, each named by its KV key. */
-  usage(query: UsageQuery, options?: ReadOptions): Promise<StoredDocument[]>;
   /**
    * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, the
    * leader lock while it is held, and the pause. Each of them can be missing.
@@ -43,8 +41,15 @@ export interface StoredRecords {
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
 
+export interface StoredTraffic {
+  /** Returns the matching traffic reports of one node, each named by its KV key. */
+  usage(query: UsageQuery & { node: string }, options?: ReadOptions): Promise<StoredDocument[]>;
+}
+
 /** Every method rejects with ConsulError. */
-export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">): StoredRecords {
+export function storedRecordsInConsul(
+  consul: Pick<ConsulApi, "kvGet" | "kvList" | "kvKeys">,
+): StoredRecords & StoredTraffic {
   const get = async (key: string, options?: ReadOptions) => (await consul.kvGet(key, options)).value?.value;
   const lists = new SharedReadQueue<StoredDocument[]>();
   const list = (
@@ -89,8 +94,6 @@ export function storedRecordsInConsul(consul: Pick<ConsulApi, "kvGet" | "kvList"
       };
       const { node } = query;
       const id = JSON.stringify(query);
-      // Only commands up to release 0.5 ask for all nodes. The limit of one list protects the sidecar's memory.
-      if (node === undefined) return list(USAGE_PREFIX, { ...options, ...(signal && { signal }) }, id, isWanted);
       const readNode = async () => {
         const datacenters = await listSubPrefixes(consul, USAGE_PREFIX, options);
         const keys = await Promise.all(datacenters.map((name) => listKeys(consul, usagePrefix(name, node), options)));

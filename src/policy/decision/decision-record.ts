@@ -4,7 +4,7 @@
  */
 import { type Candidate, CANDIDATE_CODEC } from "../evaluate/candidate.js";
 import type { Decision } from "../decide.js";
-import { RULES_VERSION_CODEC } from "../earlier-releases.js";
+import { RULES_VERSION_CODEC } from "../first-format.js";
 import {
   type LimitMode,
   POLICY_ROLES,
@@ -57,7 +57,7 @@ export interface BriefCandidate {
  * substitute a price for an unset one, and score uptime. Version 5 can score the internet's price.
  *
  * In version 2, a node's latency, jitter and loss come from its links, nodes with warnings are avoided, and free
- * bandwidth counts only if it is requested. Version 1 (earlier-releases.ts) differs only in the values that it records,
+ * bandwidth counts only if it is requested. Version 1 (first-format.ts) differs only in the values that it records,
  * so the same code replays both. A change that computes differently from the same values must raise this number and
  * keep the old computation.
  */

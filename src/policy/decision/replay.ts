@@ -12,7 +12,7 @@ import {
   DECISION_RULES_VERSION,
   LINEAR_PRICES_RULES_VERSION,
 } from "./decision-record.js";
-import { readEarlierPolicy } from "../earlier-releases.js";
+import { readEarlierPolicy } from "../first-format.js";
 import type { Evaluator } from "../evaluate/evaluator.js";
 import { JsonEvaluator } from "../evaluate/json-evaluator.js";
 import { readPolicy } from "../file/policy-file.js";

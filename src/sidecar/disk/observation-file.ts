@@ -6,7 +6,6 @@ import { MAX_RTT_US } from "../../beacon/records/codecs/beacon-codec.js";
 import { name, type RecordOf, PPM, stringEnum } from "../../base/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
-import { readRelease02Faults, addRelease02Faults } from "../earlier-releases.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
 
 export const OBSERVATION_FILE = "observations.json";
@@ -59,7 +58,6 @@ export interface SavedObservations {
   observations: readonly SavedObservation[];
   /** Only faults that have ended are stored. */
   faults: readonly PeerFault[];
-  /** Release 0.3.1 neither writes nor reads the links. */
   links?: readonly SavedLink[];
 }
 
@@ -72,12 +70,18 @@ export function readObservations(stateDir: string): SavedObservations {
   return {
     ...saved,
     observations: saved.observations.map(({ peer, scorePpm, atMs }) => ({ peer, scorePpm, atMs })),
-    faults: json.validItems(endedFault).read(saved.faults ?? readRelease02Faults(saved.observations)),
+    faults: json.validItems(endedFault).read(saved.faults ?? faultsInRows(saved.observations)),
   };
 }
 
 /** Throws StateError. */
 export function writeObservations(stateDir: string, { observations, faults, links }: SavedObservations): void {
-  const rows = addRelease02Faults(observations, faults);
-  writeDocument(join(stateDir, OBSERVATION_FILE), { observations: rows, ...(faults.length > 0 && { faults }), links });
+  writeDocument(join(stateDir, OBSERVATION_FILE), { observations, ...(faults.length > 0 && { faults }), links });
+}
+
+/** Returns the faults of a file of release 0.2, which stored them in each peer's row. */
+function faultsInRows(rows: readonly { peer: string }[]): { peer: string; fault: unknown }[] {
+  return rows.flatMap(({ peer, ...row }) =>
+    "faults" in row && Array.isArray(row.faults) ? row.faults.map((fault: unknown) => ({ peer, fault })) : [],
+  );
 }

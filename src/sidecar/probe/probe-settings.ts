@@ -29,8 +29,6 @@ export interface KnownSender {
   address: string;
   /** The HMAC key. If it is present, only probes authenticated with it are answered. */
   key?: Uint8Array;
-  /** Whether the peer paces its scans. A peer of release 0.3 sends them in bursts, which are answered as they come. */
-  pacesScans?: boolean;
 }
 
 export interface ReflectorSettings {

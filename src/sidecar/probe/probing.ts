@@ -155,11 +155,10 @@ export class Probing {
         reflector: "stateful",
       })),
       // The reflector answers every known peer, because a failed Consul agent does not mean that the sidecar is down.
-      senders: known.map(({ key: id, contact: { address }, keys, pacesScans = false }) => ({
+      senders: known.map(({ key: id, contact: { address }, keys }) => ({
         id,
         address,
         key: keys.incoming,
-        pacesScans,
       })),
       scans: scanned.flatMap((peer) => {
         const earlierLoss = links.log.earlierLoss(peer.name, clock.nowMs());
@@ -169,11 +168,9 @@ export class Probing {
     });
   }
 
-  /**
-   * Returns undefined unless both ends accept scans. The reflector of an earlier release would drop most scan probes.
-   */
+  /** Returns undefined unless both ends accept scans. */
   scanTargetOf(
-    { key: id, name, contact, keys, scanMtu, pacesScans }: KeyedPeer,
+    { key: id, name, contact, keys, scanMtu }: KeyedPeer,
     earlierLoss?: EarlierLoss,
     pathFault?: LinkFault,
   ): ScanTarget | undefined {
@@ -189,7 +186,6 @@ export class Probing {
       gossip: peerRecords.gossipEndpointOf(name),
       isFailed: !peerRecords.isAlive(name),
       isGossiping: (peerRecords.isAlive(name) && this.deps.hasAgent?.()) || undefined,
-      pacesScans: pacesScans === true,
       earlierLoss,
       pathFault,
     });

@@ -75,8 +75,6 @@ export function createPublishing(
   host = THIS_HOST,
 ): Publishing {
   const { price, prices } = inputs;
-  // Outside an install, a placer of release 0.11 is likely. If it has TLS, it dials every port but 0.
-  const placeholderPort = process.env["NOMAD_META_install_id"] ? DISCARD_PORT : 0;
   const { clock, random, backoff, logger, version } = runtime;
   const { consul, nomad, consulHealth } = agents;
   const { measureIntervalMs } = settings;
@@ -150,7 +148,7 @@ export function createPublishing(
     pin,
     pins: watch.pins,
     diagnosis,
-    grpcPort: (address) => grpcPort(address) || placeholderPort,
+    grpcPort: (address) => grpcPort(address) || DISCARD_PORT,
     limits: settings,
     observer: telemetry,
   });

@@ -14,7 +14,6 @@ import { type Loops, onTick, type Reconcilers } from "../../runtime/loops.js";
 import { type FileSystem, readPrivateFile, removeStaleTemporaryFiles, writeAtomically } from "../disk/atomic-file.js";
 import { readEvidence, writeEvidence } from "../disk/evidence-file.js";
 import { PinFile } from "../disk/pin-file.js";
-import { removeObsoleteFiles } from "../earlier-releases.js";
 import type { SidecarContext } from "../inputs.js";
 import type { NodeRef } from "../self/self.js";
 import { DuplicateKeyGuard, type DuplicateKeyListener, SelfCheck } from "./duplicates/duplicate-key-guard.js";
@@ -239,7 +238,6 @@ export function createWatch(
       "pinned keys on disk": async () => savedPins.reconcile(),
       "temporary files": async () => {
         removeStaleTemporaryFiles(stateDir, clock.nowMs());
-        removeObsoleteFiles(stateDir);
       },
     },
     loops: {

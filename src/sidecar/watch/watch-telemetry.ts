@@ -30,7 +30,6 @@ export class WatchTelemetry {
     private readonly consulHealth: Pick<ConsulHealth, "reportRead">,
   ) {
     this.#refusals = new RateLimitedWarnings(runtime);
-    runtime.metrics.keysWaiting.set(0);
   }
 
   /** Logs the rate-limited warnings that are due. */

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { FINDING_KINDS, FAULT_LEVELS } from "../../../src/beacon/diagnosis/kinds.js";
 import { FAULT_SCOPES } from "../../../src/beacon/diagnosis/places.js";
 import { CLUSTER_STATES } from "../../../src/beacon/diagnosis/verdict.js";
-import { RELEASE_0_2_LINK_FAULTS } from "../../../src/beacon/earlier-releases.js";
+import { BASIC_LINK_FAULTS } from "../../../src/beacon/diagnosis/kinds.js";
 import { TRUST_STATES } from "../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../src/runtime/project-root.js";
 import { STUCK_STATES } from "../../../src/features/placement/leader/leader-gauges.js";
@@ -26,7 +26,7 @@ const GAUGE_LABELS: Readonly<Record<string, readonly string[]>> = {
   "hypercore_ibrl_nodes trust": TRUST_STATES,
   "hypercore_ibrl_workloads_stuck state": STUCK_STATES,
   "hypercore_ibrl_latency_seconds source": ["measured", "estimated"],
-  "hypercore_ibrl_link_fault fault": RELEASE_0_2_LINK_FAULTS,
+  "hypercore_ibrl_link_fault fault": BASIC_LINK_FAULTS,
   "hypercore_ibrl_faults kind": CLUSTER_STATES,
   "hypercore_ibrl_finding kind": FINDING_KINDS,
   "hypercore_ibrl_finding scope": FAULT_SCOPES,

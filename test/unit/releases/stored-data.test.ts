@@ -22,12 +22,15 @@ import { verifyAllowList } from "../../../src/beacon/trust/allow-list.js";
 import { parsePin } from "../../../src/beacon/trust/pins.js";
 import { readDecisionFile } from "../../../src/cli/placement/decisions/stored-decision.js";
 import { readStatementsFromFile, readStatementsFromStateDir } from "../../../src/cli/usage/usage-statements.js";
-import { EARLIER_DEFAULTS_FILE, withEarlierDefaults } from "../../../src/features/earlier-releases.js";
+import { EARLIER_DEFAULTS_FILE, withEarlierDefaults } from "../../../src/features/stored-defaults.js";
 import { leaseKey, listPrefix, verifyIncident, verifyLease } from "../../../src/features/incidents/store/documents.js";
 import { clientsKey } from "../../../src/features/incidents/store/roster-keeper.js";
 import { ReservationStore } from "../../../src/features/pinned-workloads/choose/reservations.js";
 import { StopClaims } from "../../../src/features/pinned-workloads/job/stop-claims.js";
-import { LAST_POLICY_HASH_FILE, wasLastClusterPolicy } from "../../../src/features/placement/earlier-releases.js";
+import {
+  LAST_POLICY_HASH_FILE,
+  wasLastClusterPolicy,
+} from "../../../src/features/placement/policies/last-policy-hash.js";
 import { leaderLockKey, parseLeaderLock } from "../../../src/features/placement/leader/leader-lock.js";
 import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { pauseKey, readPauseEnd } from "../../../src/features/placement/leader/pause.js";
@@ -46,7 +49,6 @@ import { EPOCH_FILE, readEpoch } from "../../../src/sidecar/disk/epoch.js";
 import { OBSERVATION_FILE, readObservations } from "../../../src/sidecar/disk/observation-file.js";
 import { PIN_FILE, readPins } from "../../../src/sidecar/disk/pin-file.js";
 import { readOwnRotations, ROTATIONS_FILE } from "../../../src/sidecar/disk/rotation-files.js";
-import { removeObsoleteFiles } from "../../../src/sidecar/earlier-releases.js";
 import { HISTORY_FILE, readHistory } from "../../../src/sidecar/probe/links/history-file.js";
 import { readUptimeLog, UPTIME_FILE } from "../../../src/sidecar/probe/links/uptime-file.js";
 import { readRoster, rosterKey } from "../../../src/sidecar/view/roster.js";
@@ -101,14 +103,8 @@ const STATE_FILES: Reader[] = [
       expect(hashes.map((hash) => wasLastClusterPolicy(fixture.stateDir, hash))).toEqual([true, false]);
     },
   ],
-  [
-    // This cache of release 0.1 has no reader any more, and a sidecar deletes it.
-    "checked-keys",
-    ({ stateDir }) => {
-      removeObsoleteFiles(stateDir);
-      expect(readdirSync(stateDir)).not.toContain("checked-keys");
-    },
-  ],
+  // This cache of release 0.1 holds nothing of the user's, and has no reader.
+  ["checked-keys", () => {}],
   [DECISION_LIST_FILE, ({ stateDir, job }) => expect(readDecisionList(stateDir)).toMatchObject([{ job }])],
   [
     `${RUN_LOGS.directory}/root.json`,

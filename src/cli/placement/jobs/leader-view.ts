@@ -16,8 +16,7 @@ export function leaderText({ leader, problem, pause }: LeaderStatus, nowMs: numb
 }
 
 function leaderLines({ role, node, allocationId }: NonNullable<LeaderStatus["leader"]>): (string | null)[] {
-  if (node === null)
-    return [`The placement leader is a ${role} that does not report its node. It probably runs release 0.8.`];
+  if (node === null) return [`The placement leader is a ${role}.`];
   return [
     `The placement leader is the ${role} on ${node}.`,
     allocationId && `\`nomad alloc logs -stderr ${allocationId.slice(0, 8)}\` shows its log.`,

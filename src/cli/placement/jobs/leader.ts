@@ -17,7 +17,6 @@ const POLL_INTERVAL_MS = 500;
 type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 
 export interface LeaderStatus {
-  /** A controller of release 0.8 names neither its node nor its allocation. */
   leader: { role: "controller" | "placer"; node: string | null; allocationId: string | null } | null;
   /** Null while there is a leader. */
   problem: LeaderProblem | null;
@@ -59,8 +58,6 @@ function rethrowWithAdvice(error: unknown): never {
   if (!(error instanceof ConsulError) || error.fields.permission === undefined) throw error;
   throw new CommandError(
     error.code,
-    `${error.message}\n` +
-      "The token needs the ACL policy that `hypercore acl render --role operator` prints. " +
-      "If you created that policy with release 0.8 or earlier, update it.",
+    `${error.message}\n` + "The token needs the ACL policy that `hypercore acl render --role operator` prints.",
   );
 }

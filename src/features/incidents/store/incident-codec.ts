@@ -119,7 +119,7 @@ function readWorstLink(value: unknown): LinkIssue {
   const figures = Object.entries(value as object).filter(
     ([name, one]) => !name.endsWith("Ms") && (typeof one === "boolean" || isFigure(one)),
   );
-  const what = KINDS[known.kind].release02;
+  const what = KINDS[known.kind].basicKind;
   return { ...Object.fromEntries(figures), ...known, what, from, to, lossRatio, signers: [] };
 }
 

@@ -1,9 +1,8 @@
 /** Registers the gRPC and HTTP calls of pinned workloads with the sidecar's servers. */
-import { legacyJson } from "../../../api/messages/legacy-json.js";
+import { vistaraJson } from "../../../api/messages/vistara-json.js";
 import type { Caller } from "../../../api/guard/caller.js";
 import { grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
-import { protobufRoute } from "../../../api/server/earlier-releases.js";
 import {
   type ChangeHandler,
   type HttpRequest,
@@ -36,7 +35,6 @@ export function workloadApi(workloads: Workloads): FeatureCalls {
       "/stop": { methods: ["POST"], methodNotAllowedReason: POST_ONLY_REASON, change: overHttp("Stop") },
       // Logs can contain secrets, so this route needs an authenticated caller, like the routes that change the cluster.
       "/logs": { methods: ["GET", "POST"], change: overHttp("Logs") },
-      [WorkloadsDefinition.Workloads.path]: protobufRoute(WorkloadsDefinition.Workloads, handlers.Workloads),
     },
     statusOf: grpcStatusOfError,
   };
@@ -57,7 +55,7 @@ export async function respondInJson(
     // Vistara Hypercore sends the fields of Stop and Logs in the URL's query.
     const request = name === "Spawn" ? fields : { ...Object.fromEntries(query), ...fields };
     const response = await handlers[name](request as never, { signal, ...caller });
-    return jsonResponse(200, { response: legacyJson(response) });
+    return jsonResponse(200, { response: vistaraJson(response) });
   } catch (error) {
     if (error instanceof PlacementError) return errorResponse(PLACEMENT_STATUS[error.code].http, error.message);
     if (error instanceof SyntaxError) return errorResponse(400, `the body is not JSON: ${error.message}`);

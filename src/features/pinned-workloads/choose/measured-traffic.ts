@@ -11,7 +11,7 @@ import {
   type UsageRow,
 } from "../../../beacon/proofs/usage-record.js";
 import type { TrafficPart } from "../../../policy/file/policy.js";
-import type { StoredRecords } from "../../placement/stored-records.js";
+import type { StoredTraffic } from "../../placement/stored-records.js";
 
 /** Traffic reports are read this far back, which is two reporting periods of the default length. */
 const LOOKBACK_WINDOW_MS = 7_200_000;
@@ -27,7 +27,7 @@ const READ_TIMEOUT_MS = 1_000;
  * undefined if there is too little traffic, or if the reports cannot be read in time. Never rejects.
  */
 export async function readMeasuredTraffic(
-  stored: Pick<StoredRecords, "usage">,
+  stored: StoredTraffic,
   nowMs: number,
   job: string,
   { node, publicKey }: { node: string; publicKey: string },

@@ -28,7 +28,7 @@ import { nodeLoads, type NomadResourceUsage } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
 import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { ReservationStore } from "./reservations.js";
-import type { StoredRecords } from "../../placement/stored-records.js";
+import type { StoredTraffic } from "../../placement/stored-records.js";
 
 export interface SelectionRequest extends Resources {
   job: string;
@@ -87,7 +87,7 @@ export interface NodeSelectionDeps {
   nomad: Pick<NomadJobs, "capacities" | "reservedWork">;
   reservations: Pick<ReservationStore, "read">;
   decisions: Pick<Decisions, "make">;
-  stored: Pick<StoredRecords, "usage">;
+  stored: StoredTraffic;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 

@@ -3,10 +3,8 @@
  * returned exactly as they are in KV.
  */
 import { status } from "@grpc/grpc-js";
-import { NAME_RULE } from "../../../beacon/records/record.js";
 import type { Caller } from "../../../api/guard/caller.js";
 import { NOMAD_NAMESPACE_RULE, SELECTOR_RULE } from "../../../policy/file/service-selector.js";
-import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import { DECISION_ID_RULE } from "../../../policy/decision/decision-document.js";
 import { POLICY_HASH_RULE, POLICY_NAME_RULE } from "../../../policy/stored-policy.js";
 import { type ibrl, cluster } from "../../../proto/messages.js";
@@ -67,7 +65,6 @@ export function policyCalls(service: PolicyService): Handlers<typeof PoliciesDef
       const found = await service.services(serviceNames, { signal });
       const services = [...found].map(([name, instances]) => ({
         name,
-        nodes: [...new Set(selectedInstances(name, found).map(({ node }) => node))].sort(),
         instances: instances.filter(({ unusable }) => unusable === undefined).map(instanceMessage),
         unusable_instances: instances.filter(({ unusable }) => unusable !== undefined).map(instanceMessage),
       }));
@@ -98,7 +95,7 @@ async function readStoredDocuments(
   query: ibrl.v1.StoredQuery.$Properties,
   signal: AbortSignal,
 ): Promise<StoredDocument[]> {
-  const { decision, decision_for: job, policy, policy_hash: hash, usage } = query;
+  const { decision, decision_for: job, policy, policy_hash: hash } = query;
   if (query.cluster_policy === true) return [clusterPolicy() ?? []].flat();
   if (query.eligibility === true) return stored.eligibility({ signal });
   const one = (name: string, value: Uint8Array | undefined): StoredDocument[] =>
@@ -110,17 +107,6 @@ async function readStoredDocuments(
       throw toPlacementError(error);
     });
     return found === undefined ? [] : [found];
-  }
-  if (usage !== null && usage !== undefined) {
-    const { node } = usage;
-    return stored.usage(
-      {
-        ...(node ? { node: requireValidKeyPart("usage.node", node, NAME_RULE) } : {}),
-        fromMs: requireTimeMs("usage.from_ms", usage.from_ms),
-        toMs: requireTimeMs("usage.to_ms", usage.to_ms),
-      },
-      { signal },
-    );
   }
   if (decision)
     return one(
@@ -139,12 +125,6 @@ async function readStoredDocuments(
 function requireValidKeyPart(field: string, value: string, rule: RegExp): string {
   if (!rule.test(value)) throw new CallError(`${field}: ${JSON.stringify(value.slice(0, 80))} is not valid`);
   return value;
-}
-
-function requireTimeMs(field: string, value: unknown): number {
-  const ms = Number(value ?? 0);
-  if (!Number.isSafeInteger(ms)) throw new CallError(`${field}: must be a time in milliseconds`);
-  return ms;
 }
 
 /** Throws CallError for a job ID that is over 1,024 characters long, or has white space or NUL, which Nomad forbids. */

@@ -33,10 +33,8 @@ export async function findServices(names: readonly string[], options: CallOption
   return new Map((services ?? []).map((place) => [place.name ?? "", instancesOf(place)]));
 }
 
-/** A sidecar of release 0.6 or earlier sends only the nodes. */
 function instancesOf(place: ibrl.v1.ServicePlace.$Properties): Instance[] {
   const all = [...(place.instances ?? []), ...(place.unusable_instances ?? [])];
-  if (all.length === 0) return (place.nodes ?? []).map((node) => ({ node }));
   return all.map(({ node, zone, tags, unusable, unknown_address: address }) => ({
     node: node ?? "",
     zone: zone || undefined,
@@ -73,7 +71,6 @@ export function storedRecordsViaSidecar(options: CallOptions): StoredRecords {
     policyBytes: (hash) => one({ policy_hash: hash }),
     policies: () => ask({}),
     eligibility: ({ timeoutMs } = {}) => ask({ eligibility: true }, timeoutMs === undefined ? {} : { timeoutMs }),
-    usage: ({ node = "", fromMs, toMs }) => ask({ usage: { node, from_ms: fromMs, to_ms: toMs } }),
   };
 }
 

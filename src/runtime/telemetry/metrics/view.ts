@@ -1,7 +1,7 @@
 /** Declares the metrics of sidecar/view/: faults and findings, this node's reputation, and attestations. */
 import type { Registry } from "prom-client";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { RELEASE_0_2_LINK_FAULTS } from "../../../beacon/earlier-releases.js";
+import { BASIC_LINK_FAULTS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkFault } from "../../../beacon/records/record.js";
 import { ATTESTATION_TYPES, type AttestationType } from "../../../beacon/trust/attestation.js";
 import { metricFactories } from "../metric-factories.js";
@@ -35,7 +35,7 @@ export function createViewMetrics(registry: Registry) {
     function () {
       this.reset();
       for (const { peer, found } of faultSources?.links() ?? [])
-        for (const fault of RELEASE_0_2_LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
+        for (const fault of BASIC_LINK_FAULTS) this.set({ peer, fault }, found.includes(fault) ? 1 : 0);
     },
   );
   scraped(

@@ -5,7 +5,6 @@ import { CONTRADICTION_KINDS } from "../../../beacon/trust/evidence.js";
 import type { Carrier } from "../../../beacon/trust/registry.js";
 import { TRUST_MODES, type TrustMode } from "../../../beacon/trust/trust-policy.js";
 import { TRUST_STATES, type TrustState } from "../../../beacon/trust/trust-state.js";
-import { createAlwaysZeroMetrics } from "../earlier-releases.js";
 import { keysOf, metricFactories } from "../metric-factories.js";
 
 const BEACON_CARRIERS = keysOf<Carrier>({ meta: 0, kv: 0, event: 0, self: 0 });
@@ -38,7 +37,6 @@ export function createWatchMetrics(registry: Registry) {
   );
 
   return {
-    ...createAlwaysZeroMetrics(registry, BEACON_CARRIERS),
     recordAccepted: countBy(
       "hypercore_ibrl_records_accepted_total",
       "Signed records that this sidecar verified and accepted as a node's newest, by carrier, which is where " +

@@ -34,8 +34,6 @@ export interface ProbePeer {
   draws?: readonly string[];
   /** The peer's MTU. It is absent if the peer does not accept scans. */
   scanMtu?: number;
-  /** Whether the peer paces its scans. A sidecar of release 0.3 sends them in bursts. */
-  pacesScans?: true;
   /** The peer was drained, and may be switched off at any moment. */
   isDrained?: true;
 }
@@ -217,7 +215,7 @@ export class KnownPeers {
 
   #buildPeer(
     key: string,
-    { node, probe, coordinate, draws, scanMtu, pacesScans, isDrained }: NodeState,
+    { node, probe, coordinate, draws, scanMtu, isDrained }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -230,7 +228,6 @@ export class KnownPeers {
       estimateUs: own && coordinate && coordinateDistanceUs(own, coordinate),
       draws,
       scanMtu,
-      pacesScans,
       isDrained,
     });
   }

@@ -20,8 +20,6 @@ export interface ScanTarget extends ProbeEndpoint {
   isFailed: boolean;
   /** True if the local agent responds, and reports the peer's agent as alive. */
   isGossiping?: true;
-  /** Whether the peer has signed that it paces its scans. Release 0.3 does not, so it is never asked to scan back. */
-  pacesScans: boolean;
   /** A scan that begins with this target continues from here. */
   earlierLoss?: EarlierLoss;
   /** The bad paths to the peer that this node reports. The report can be older than the scan, as after a restart. */

@@ -342,8 +342,7 @@ export class Scanner {
   }
 
   #stepMs({ scan, wantedUntilMs }: ScannedLink): number {
-    // Release 0.3 asks all its peers at once.
-    const isAsked = this.deps.clock.monoMs() < wantedUntilMs && scan.target.pacesScans;
+    const isAsked = this.deps.clock.monoMs() < wantedUntilMs;
     if (isAsked || scan.estimator.doubt === "sign") return FAST_STEP_MS;
     const perS = CAUTIOUS_INPUT_PER_S.total / this.#links.size - CAUTIOUS_INPUT_PER_S.atRestPerLink;
     return Math.max(FAST_STEP_MS, 1_000 / Math.max(1, perS));
@@ -394,7 +393,6 @@ export class Scanner {
         link.sweptUntilMs = clock.monoMs() + forMs;
         this.#want(link, forMs);
       }
-      if (!target.pacesScans) continue;
       if (link !== undefined) link.scan.ask(askRounds);
       else void this.#askCaller(() => network.probe(target, { askRounds }));
     }

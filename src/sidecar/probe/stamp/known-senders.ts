@@ -21,13 +21,11 @@ const HMAC_CHECKS_PER_REPLY = 20;
 const SESSION_IDLE_TIMEOUT_NS = 10_000_000_000n;
 
 /**
- * A peer that paces its scans sends at most 30 probes per second, including a scan that a user has asked for. The small
+ * A peer sends at most 30 scan probes per second, including a scan that a user has asked for. The small
  * burst keeps this node from answering all at once the probes that have piled up during its stall, which could
  * exceed the burst of a firewall's rate limit.
  */
-const PACED_SCAN_REPLIES = { perS: 40, burst: 4 };
-/** A peer of release 0.3 sends up to 200 scan probes per second and a few large ones. Its `probe --scan` needs them. */
-const UNPACED_SCAN_REPLIES = { perS: 250, burst: 250 };
+const SCAN_REPLIES = { perS: 40, burst: 4 };
 /** The reflector answers at once this many of the regular probes that have piled up during a stall. */
 const MAX_REPLIES_AT_ONCE = 3;
 /** The replay check tolerates scan probes that are reordered by up to this many. */
@@ -61,8 +59,7 @@ export class SenderEntry {
     private readonly settings: ReflectorSettings,
   ) {
     this.replyRateLimit = this.#newBucket(1);
-    const { perS, burst } = sender.pacesScans === true ? PACED_SCAN_REPLIES : UNPACED_SCAN_REPLIES;
-    this.scanReplyRateLimit = new TokenBucket(perS, burst);
+    this.scanReplyRateLimit = new TokenBucket(SCAN_REPLIES.perS, SCAN_REPLIES.burst);
     this.#unverifiedHmacBudget = this.#newBucket(HMAC_CHECKS_PER_REPLY);
   }
 

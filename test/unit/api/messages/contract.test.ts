@@ -5,7 +5,7 @@
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { TRUST_STATES, type TrustState } from "../../../../src/beacon/trust/trust-state.js";
 import { cluster } from "../../../../src/proto/messages.js";
-import { legacyJson } from "../../../../src/api/messages/legacy-json.js";
+import { vistaraJson } from "../../../../src/api/messages/vistara-json.js";
 import {
   ListEncoder,
   buildListResponse,
@@ -192,8 +192,8 @@ describe("buildNodeMessage", () => {
     const message = buildNodeMessage({ ...unmeasured, beacon: zero });
     const zeros = { latency_ms: 0, jitter_ms: 0, packet_loss: 0, queue_depth: 0, price_per_gb: 0 };
     expect(wire.decode(wire.encode(message).finish()).beacon).toMatchObject(zeros);
-    expect(legacyJson(message)).toMatchObject({ beacon: zeros, alive: false });
-    expect(legacyJson(buildNodeMessage(unmeasured))["beacon"]).not.toHaveProperty("latency_ms");
+    expect(vistaraJson(message)).toMatchObject({ beacon: zeros, alive: false });
+    expect(vistaraJson(buildNodeMessage(unmeasured))["beacon"]).not.toHaveProperty("latency_ms");
   });
 
   test("converts a loss ratio to percent without floating-point error", () => {

@@ -143,7 +143,6 @@ describe("GrpcApi: statuses and responses", () => {
       policy: answer,
       policies: answer,
       policyBytes: answer,
-      usage: answer,
       eligibility: answer,
     },
     clusterPolicy: () => undefined,
@@ -184,7 +183,7 @@ describe("GrpcApi: statuses and responses", () => {
       expect(await statusOfCall(call)).toEqual([code, details]);
   });
 
-  test("sends unusable instances apart from those that a command of release 0.9 reads", async () => {
+  test("sends unusable instances apart from the usable ones", async () => {
     const instances = [
       { node: "db-1", tags: [], unknownAddress: "10.9.9.9" },
       { node: "db-2", tags: [], unusable: "maintenance" as const },
@@ -196,7 +195,7 @@ describe("GrpcApi: statuses and responses", () => {
     const options = await serve({ calls: [policyApi(service, {} as never)] });
     expect((await findServices(["pg"], options)).get("pg")).toEqual(instances);
     const { services } = await callSidecar(PoliciesDefinition.FindServices, { names: ["pg"] }, options);
-    expect(services).toMatchObject([{ nodes: ["db-1"], instances: [{ node: "db-1" }] }]);
+    expect(services).toMatchObject([{ instances: [{ node: "db-1" }] }]);
     await expect(findServices(["db.example.com[subnets=a=10.0.0.0/8]"], options)).rejects.toThrow("is not valid");
   });
 
@@ -216,7 +215,6 @@ describe("GrpcApi: statuses and responses", () => {
       [callSidecar(GetStored, { decision_for: "a b" }, options), "job: is not a valid Nomad job ID"],
       [callSidecar(GetStored, { policy: "../x" }, options), 'policy: "../x" is not valid'],
       [callSidecar(GetStored, { policy_hash: "x" }, options), 'policy_hash: "x" is not valid'],
-      [callSidecar(GetStored, { usage: { node: "a/b" } }, options), 'usage.node: "a/b" is not valid'],
       [callSidecar(FindServices, { names: ["a/b"] }, options), 'names: "a/b" is not valid'],
       [
         callSidecar(FindServices, { names: Array.from({ length: 65 }, () => "a") }, options),

@@ -208,7 +208,6 @@ describe("Policies.PutPolicy and RemovePolicy", () => {
               policy: refuse,
               policies: refuse,
               policyBytes: refuse,
-              usage: refuse,
               eligibility: refuse,
             },
             clusterPolicy: () => undefined,

@@ -16,7 +16,7 @@ import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js
 import { type PageState, PageStateCache } from "../../../../src/sidecar/view/live-state.js";
 import { decide } from "../../../../src/policy/decide.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
-import { linkReportAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView, lossyLinkReport } from "../../../harness/links.js";
 import { bareView } from "../../../harness/node-views.js";
 import { identity, NOW_MS } from "../../../harness/records.js";
 import { someWorkloads } from "../../../harness/some-workloads.js";
@@ -24,10 +24,7 @@ import { httpOptions } from "../../../harness/api-options.js";
 import { manualClock } from "../../../harness/manual-clock.js";
 
 const views: NodeView[] = [
-  linkedView(1, [
-    linkReportAbout(2),
-    linkReportAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } }),
-  ]),
+  linkedView(1, [linkReportAbout(2), lossyLinkReport(3, 14)]),
   linkedView(2, [linkReportAbout(1)]),
   linkedView(3, [linkReportAbout(1)]),
   bareView("node-4", { detail: "<img src=x onerror=alert(1)>" }),

@@ -5,8 +5,6 @@ import { connect, type LookupFunction } from "node:net";
 import { pino } from "pino";
 import { Gauge, Registry } from "prom-client";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
-import { ListEncoder } from "../../../../src/api/messages/contract.js";
-import { ClusterServiceDefinition } from "../../../../src/api/messages/service-definition.js";
 import type { ReadyStatus } from "../../../../src/api/server/cluster-reader.js";
 import type { HttpResponse } from "../../../../src/api/server/http-route.js";
 import { HttpApi, type HttpApiOptions } from "../../../../src/api/server/http-server.js";
@@ -53,24 +51,6 @@ function sendRaw({ host, port }: HostPort, text: string): Promise<string> {
     socket.on("close", () => resolve(got));
   });
 }
-
-describe("protobufRoute", () => {
-  /**
-   * The CLI of release 0.1 sends this request to the port after the gRPC port, and checks the header that names that
-   * port.
-   */
-  test("serves a gRPC method over HTTP only if the gRPC port has no TLS", async () => {
-    const { List } = ClusterServiceDefinition;
-    const ask = async (options: Partial<HttpApiOptions>) =>
-      sendRaw(await serve(options), `POST ${List.path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\n\r\n`);
-    const [head = "", body = ""] = (await ask({ grpcPort: () => 8000 })).split("\r\n\r\n", 2);
-    expect(head).toMatch(/^HTTP\/1\.1 200 /);
-    expect(head).toContain("\r\nibrl-grpc-port: 8000\r\n");
-    expect(head).toContain("\r\nContent-Type: application/protobuf\r\n");
-    expect(Buffer.from(body, "latin1")).toEqual(new ListEncoder().encode(views));
-    expect(await ask({})).toMatch(/^HTTP\/1\.1 404 /);
-  });
-});
 
 describe("HttpApi: /list", () => {
   test.each(["GET", "POST"])("responds to %s with Vistara Hypercore's JSON plus the signed records", async (method) => {

@@ -13,32 +13,12 @@ const link = (a: string, b: string, more: Partial<LinkView> = {}): LinkView => (
   bToALossRatio: 0,
   ...more,
 });
-const { rtt: _, ...unanswered } = link("n1", "n2", { lossRatio: 1, aToBLossRatio: 1 });
 
 describe("linkIssuesOf", () => {
   test.each<[string, LinkView, number | undefined, Partial<LinkIssue> | undefined]>([
     ["good", link("n1", "n2"), 400, undefined],
     ["a little loss", link("n1", "n2", { lossRatio: 0.01 }), 400, undefined],
-    [
-      "loss on the way back",
-      link("n1", "n2", { lossRatio: 0.12, bToALossRatio: 0.12 }),
-      400,
-      { what: "loss", from: end("n2"), to: end("n1") },
-    ],
-    ["no answer", unanswered, 400, { what: "no-answer", from: end("n1") }],
-    [
-      "three times as slow, which nobody feels",
-      link("n1", "n2", { rtt: { p50Us: 1_200, p95Us: 2_000 } }),
-      400,
-      undefined,
-    ],
-    [
-      "slow",
-      link("n1", "n2", { rtt: { p50Us: 52_000, p95Us: 90_000 } }),
-      400,
-      { what: "slow", rttUs: 52_000, usualUs: 400 },
-    ],
-    ["far, as always", link("n1", "n2", { rtt: { p50Us: 152_000, p95Us: 190_000 } }), 150_000, undefined],
+    ["loss that neither end has signed", link("n1", "n2", { lossRatio: 0.12 }), 400, undefined],
     [
       "the ends contradict each other",
       link("n1", "n2", { state: "disputed", reason: "hash-mismatch" }),
@@ -47,7 +27,7 @@ describe("linkIssuesOf", () => {
     ],
     ["only their medians differ", link("n1", "n2", { state: "disputed", reason: "rtt-apart" }), undefined, undefined],
     ["estimated: nobody measures it", { a: end("n1"), b: end("n2"), state: "estimated" }, 400, undefined],
-  ])("judges a link without signed faults by its values: %s", (_name, given, usualUs, expected) => {
+  ])("finds only a dispute in a link without signed faults: %s", (_name, given, usualUs, expected) => {
     const [found] = linkIssuesOf({ ...given, ...(usualUs && { estimateUs: usualUs }) }, {});
     if (expected === undefined) expect(found).toBeUndefined();
     else expect(found).toMatchObject(expected);

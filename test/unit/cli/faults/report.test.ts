@@ -107,6 +107,7 @@ describe("reportDocument", () => {
         received: 1_000 - forwardLost - backwardLost,
         direction: { forwardLost, backwardLost },
         faults: [{ what: "loss", sinceMs: NOW_MS - 120_000, lossRatio: (toTwo + toOne) / 1_000 }],
+        present: { lossRatio: (toTwo + toOne) / 1_000 },
       });
       return linkedView(own, [report], state, { address: `192.0.2.${own}` });
     };

@@ -113,7 +113,7 @@ describe("metricsDocument", () => {
     });
     const alone = fullView({ beacon: { isDefaultPrice: true } });
     expect(metricsDocument([alone]).nodes).toMatchObject([
-      { latency: { ms: 12.35 }, measuredBy: "itself", pricePerGb: 0.01, priceIsDefault: true, version: "earlier" },
+      { latency: { ms: 12.35 }, measuredBy: "itself", pricePerGb: 0.01, priceIsDefault: true, version: null },
     ]);
     const nothing = { measuredBy: null, priceIsDefault: false, version: null };
     expect(metricsDocument([bareView("node-9")]).nodes).toMatchObject([nothing]);

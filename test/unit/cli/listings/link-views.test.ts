@@ -19,6 +19,7 @@ import {
   type Fate,
   linkReportAbout,
   linkedView,
+  lossyLinkReport,
   recordOf,
   reflectorLinkReport,
 } from "../../../harness/links.js";
@@ -31,9 +32,9 @@ const slow = { minUs: 9_000, p50Us: 30_000, p95Us: 40_000, p99Us: 50_000 };
 /** Link 1-2 is agreed, 1-3 has differing round trips, 1-4 gets no reply, 2-3 is estimated, and the rest are unknown. */
 const views: NodeView[] = [
   linkedView(1, [
-    linkReportAbout(2, { outgoing, sent: 100, received: 98, direction: { forwardLost: 2, backwardLost: 0 } }),
+    { ...lossyLinkReport(2, 2, 0, 100), outgoing },
     linkReportAbout(3, { rtt: slow }),
-    linkReportAbout(4, { received: 0, longestBurst: 64 }),
+    linkReportAbout(4, { received: 0, longestBurst: 64, faults: [{ what: "no-answer", sinceMs: NOW_MS - 60_000 }] }),
   ]),
   linkedView(2, [reflectorLinkReport(1, incoming)], { coordinate: coordinateAt(1) }),
   linkedView(3, [linkReportAbout(1, { endMs: NOW_MS - 12_000 })], { coordinate: coordinateAt(3.5) }),

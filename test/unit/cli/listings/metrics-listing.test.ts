@@ -2,6 +2,7 @@ import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { metricsDocument } from "../../../../src/cli/listings/documents.js";
 import { defaultPriceNote, metricsListing } from "../../../../src/cli/listings/metrics-listing.js";
 import { nodeWarnings } from "../../../../src/cli/faults/outages.js";
+import { linkedView } from "../../../harness/links.js";
 import { bareView, fullView, type OptionalBeaconField, unobserved } from "../../../harness/node-views.js";
 import { identity } from "../../../harness/records.js";
 import { beaconId } from "../../../../src/beacon/records/keys.js";
@@ -131,12 +132,14 @@ describe("metricsListing, with defaults and untrusted input", () => {
   });
 
   test("on a terminal adds the node's name and version and marks self-reported values", () => {
-    const [block] = metricsListing([fullView()], { columns: 80 }).split("\n\n").slice(1);
+    const [block] = metricsListing([linkedView(1, [], { version: "0.14.0" })], { columns: 80 })
+      .split("\n\n")
+      .slice(1);
     expect(block).toMatch(/^Node: node-1 \(5f3a2b1c-/);
     expect(block).toContain(
       "  Latency:         12.35 ms (declared)\n  Jitter:          1.00 ms (declared)\n  Packet Loss:     0.00% (declared)\n  Queue Depth:     3\n",
     );
-    expect(block).toMatch(/\n {2}Version: {9}earlier\n$/);
+    expect(block).toMatch(/\n {2}Version: {9}0\.14\.0\n$/);
   });
 
   test("prints the reputation's second decimal if it is not 0", () => {

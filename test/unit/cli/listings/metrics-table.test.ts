@@ -143,10 +143,10 @@ describe("metricsTable", () => {
 
   test("shows the version column only if versions differ or the format is wide", () => {
     const [first, ...others] = measured as [NodeView, ...NodeView[]];
-    const earlier = linkedView(4, []);
+    const earlier = linkedView(4, [], { version: "0.1.9" });
     expect(metricsTable([first, ...others], at(240), NOW_MS)).not.toContain("VERSION");
     expect(metricsTable([first, ...others], at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/ VERSION .*\n.* 0\.2\.0 /);
-    expect(metricsTable([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* earlier\n/);
+    expect(metricsTable([first, earlier], at(240), NOW_MS)).toMatch(/ VERSION\n.* 0\.2\.0\n.* 0\.1\.9\n/);
     expect(metricsTable([first, earlier], pipe, NOW_MS)).not.toContain("VERSION");
   });
 

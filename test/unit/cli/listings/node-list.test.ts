@@ -93,9 +93,9 @@ describe("nodeList", () => {
 
   test("shows the version and policy columns only if they are informative", () => {
     const policy = { id: "balanced@0123456789abcdef", tags: [], enforcement: "enforce" } as const;
-    const nodes = [linkedView(1, [], { version: "0.2.0", policy }), linkedView(2, [])];
+    const nodes = [linkedView(1, [], { version: "0.2.0", policy }), linkedView(2, [], { version: "0.3.1" })];
     expect(nodeList(nodes, at(160), NOW_MS)).toMatch(
-      /POLICY .* VERSION\n.* balanced@0123456789abcdef \(enforce\) .* 0\.2\.0\n.* earlier$/,
+      /POLICY .* VERSION\n.* balanced@0123456789abcdef \(enforce\) .* 0\.2\.0\n.* 0\.3\.1$/,
     );
     expect(nodeList(nodes.slice(1), at(160), NOW_MS)).not.toMatch(/POLICY|VERSION|DATACENTER/);
     expect(nodeList(nodes.slice(1), at(UNLIMITED_WIDTH), NOW_MS)).toMatch(/DATACENTER .* VERSION\n/);

@@ -3,11 +3,11 @@ import stringWidth from "string-width";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import { INITIAL_TOP_STATE, handleKey, type TopState, topFrame } from "../../../../src/cli/listings/top.js";
-import { linkReportAbout, linkedView } from "../../../harness/links.js";
+import { linkReportAbout, linkedView, lossyLinkReport } from "../../../harness/links.js";
 import { NOW_MS, workload } from "../../../harness/records.js";
 import type { ClusterSnapshot } from "../../../../src/cli/faults/status-line.js";
 
-const bad = linkReportAbout(3, { received: 50, direction: { forwardLost: 14, backwardLost: 0 } });
+const bad = lossyLinkReport(3, 14);
 const clusterOf = (nodes: NodeView[]): ClusterSnapshot => ({
   nodes,
   silent: [],
@@ -26,7 +26,7 @@ const frame = (...keys: string[]): string[] => topFrame(after(...keys), cluster,
 
 describe("topFrame and handleKey", () => {
   test("show the status line first and fit every view into 80 columns and 24 lines", () => {
-    expect(frame()[0]).toMatch(/^node-1 → node-3 loses packets\. 22 % loss\. The other link is good\.$/);
+    expect(frame()[0]).toMatch(/^node-1 → node-3 loses packets\. 22 % loss since 11:05:40 UTC\. The other link is$/);
     for (const keys of [[], ["l"], ["w"], ["\r"], ["l", "\r"]]) {
       const lines = frame(...keys);
       expect(lines.length).toBeLessThanOrEqual(24);
@@ -57,15 +57,14 @@ describe("topFrame and handleKey", () => {
   });
 
   test.each([
-    ["all in one direction", 14, 0, "node-1 → node-3 loses packets. 22 % loss."],
-    ["all on the way back", 0, 14, "node-3 → node-1 loses packets. 22 % loss."],
-    ["nearly all in one direction", 29, 1, "node-1 → node-3 loses packets. 45 % loss."],
-    ["in both directions", 5, 9, "node-1 ↔ node-3 loses packets. 22 % loss."],
-    ["too few to show a direction", 0, 4, "node-1 ↔ node-3 loses packets. 6.3 % loss."],
+    ["all in one direction", 14, 0, "node-1 → node-3 loses packets. 22 % loss since"],
+    ["all on the way back", 0, 14, "node-3 → node-1 loses packets. 22 % loss since"],
+    ["nearly all in one direction", 29, 1, "node-1 → node-3 loses packets. 45 % loss since"],
+    ["in both directions", 5, 9, "node-1 ↔ node-3 loses packets. 22 % loss since"],
+    ["too few to show a direction", 0, 4, "node-1 ↔ node-3 loses packets. 6.3 % loss since"],
   ])("give an arrow only a one-way figure, if the lost probes are %s", (_, forwardLost, backwardLost, line) => {
-    const received = 64 - forwardLost - backwardLost;
     const lossy = clusterOf([
-      linkedView(1, [linkReportAbout(2), linkReportAbout(3, { received, direction: { forwardLost, backwardLost } })]),
+      linkedView(1, [linkReportAbout(2), lossyLinkReport(3, forwardLost, backwardLost)]),
       linkedView(2, [linkReportAbout(1)]),
       linkedView(3, [linkReportAbout(1)]),
     ]);

@@ -17,7 +17,6 @@ import {
   type SidecarReport,
 } from "../../../../src/cli/probe/probe-problem.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
-import { sidecarCannotProbeText } from "../../../../src/cli/earlier-releases.js";
 
 const target: ProbedTarget = {
   host: "far.example",
@@ -147,13 +146,6 @@ describe("diagnoseUnansweredRun", () => {
     ],
     ["an unresponsive host that is up", REPORT, {}, "no-answer", "a firewall blocks UDP port 8862"],
     [
-      "an unresponsive host that never answered",
-      { ...REPORT, isKnown: false, isGuest: true },
-      {},
-      "no-answer",
-      "a sidecar of an older release replies to probes from only some",
-    ],
-    [
       "an unresponsive host of a small cluster",
       { ...REPORT, isKnown: false },
       {},
@@ -219,13 +211,6 @@ describe("diagnoseUnansweredRun", () => {
       {},
       "no-answer",
       "nodes of its cluster: no sidecar answers",
-    ],
-    [
-      "an older sidecar here",
-      { at: SIDECAR_ADDRESS, failure: sidecarCannotProbeText(SIDECAR_ADDRESS) },
-      {},
-      "no-answer",
-      "runs an older release. Update it.",
     ],
   ])("uses the sidecar's report to explain %s", (_, sidecarReport, more, code, message) => {
     const found = findings([lost(0), lost(1)], { ...more, sidecarReport });

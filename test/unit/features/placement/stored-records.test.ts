@@ -2,6 +2,7 @@
  * Anybody can ask a sidecar for KV lists, so equal concurrent calls must share one read and decode only what was
  * requested.
  */
+import { POLICY_NAMES_PREFIX } from "../../../../src/beacon/records/consul-documents.js";
 import { storedRecordsInConsul } from "../../../../src/features/placement/stored-records.js";
 import { KvStore } from "../../../harness/kv-store.js";
 import { respondWithJson, MisbehavingServer } from "../../../harness/misbehaving-server.js";
@@ -11,38 +12,27 @@ beforeAll(() => server.start());
 afterAll(() => server.stop());
 beforeEach(() => (server.requests = []));
 
-const entry = (node: string, value: string, startMs = 1_000) => ({
-  Key: `ibrl/v1/usage/dc1/${node}/${startMs}-0`,
-  Value: value,
-  ModifyIndex: 7,
-});
+const entry = (name: string, value: string) => ({ Key: POLICY_NAMES_PREFIX + name, Value: value, ModifyIndex: 7 });
 
 describe("storedRecordsInConsul", () => {
-  test("shares one read among equal calls, runs different reads one at a time, and decodes only requested entries", async () => {
-    const skipped: string[] = [];
-    const stored = storedRecordsInConsul(server.connect({}, { onSkipped: (_, { item }) => skipped.push(item) }));
+  test("shares one read among equal calls, and runs different reads one at a time", async () => {
+    const stored = storedRecordsInConsul(server.connect());
     let open = 0;
     let maxOpen = 0;
     server.behave = (request, response, socket) => {
       maxOpen = Math.max(maxOpen, (open += 1));
       setTimeout(() => {
         open -= 1;
-        respondWithJson(JSON.stringify([entry("node-1", "b25l"), entry("node-2", "is no base64!", 9_000)]))(
-          request,
-          response,
-          socket,
-        );
+        respondWithJson(JSON.stringify([entry("near", "b25l")]))(request, response, socket);
       }, 20);
     };
-    const ask = (fromMs: number) => stored.usage({ fromMs, toMs: 2_000 });
-    const answers = await Promise.all(Array.from({ length: 16 }, () => ask(0)));
+    const answers = await Promise.all(Array.from({ length: 16 }, () => stored.policies()));
     expect(answers.map((documents) => documents.map(({ value }) => Buffer.from(value).toString()))).toEqual(
       Array.from({ length: 16 }, () => ["one"]),
     );
     expect(server.requests).toHaveLength(1);
-    expect(skipped).toEqual([]);
-    await Promise.all([ask(1), ask(2), ask(3)]);
-    expect(server.requests).toHaveLength(4);
+    await Promise.all([stored.policies(), stored.decisionFor("web")]);
+    expect(server.requests).toHaveLength(3);
     expect(maxOpen).toBe(1);
   });
 
@@ -59,10 +49,7 @@ describe("storedRecordsInConsul", () => {
     server.behave = respondWithJson("[]");
     const stored = storedRecordsInConsul(server.connect());
     const left = new AbortController();
-    const [first, second] = [
-      stored.usage({ fromMs: 0, toMs: 0 }),
-      stored.usage({ fromMs: 1, toMs: 0 }, { signal: left.signal }),
-    ];
+    const [first, second] = [stored.policies(), stored.decisionFor("web", { signal: left.signal })];
     left.abort();
     expect(await first).toEqual([]);
     await expect(second).rejects.toThrow("all callers have aborted");

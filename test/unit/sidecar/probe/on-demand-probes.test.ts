@@ -70,7 +70,6 @@ async function inLargeCluster() {
       key: keys.outgoing,
       mtu: 1_500,
       isFailed: false,
-      pacesScans: true,
     }),
     prober: {
       reach: new ReachHistory(),

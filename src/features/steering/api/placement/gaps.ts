@@ -26,8 +26,7 @@ export function workloadGaps(nodes: readonly NodeView[], clients: readonly Clien
 }
 
 export function targetGaps(selectors: readonly string[], status: RankStatus | undefined): string[] {
-  if (selectors.length === 0 || status === undefined || status.problem !== undefined) return [];
-  if (status.targets === undefined) return ["A leader of release 0.9 or earlier does not publish the database's zone."];
+  if (selectors.length === 0 || status?.targets === undefined || status.problem !== undefined) return [];
   return status.targets.length > 1
     ? [`Only the first of the policy's ${status.targets.length} targets is marked.`]
     : [];

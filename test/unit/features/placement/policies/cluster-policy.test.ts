@@ -13,7 +13,7 @@ import { readClusterPolicy } from "../../../../../src/features/placement/policie
 import {
   storeClusterPolicyHash,
   wasLastClusterPolicy,
-} from "../../../../../src/features/placement/earlier-releases.js";
+} from "../../../../../src/features/placement/policies/last-policy-hash.js";
 import { SettingsError } from "../../../../../src/runtime/settings/settings.js";
 import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { bareView, fullView } from "../../../../harness/node-views.js";

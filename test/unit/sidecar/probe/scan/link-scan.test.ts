@@ -12,7 +12,7 @@ async function scanOfBlockedProbePort() {
     replaceRegularPort: async () => {},
   };
   const at = { address: "192.0.2.9", port: 1 };
-  const target = { id: "b", key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, pacesScans: true, ...at };
+  const target = { id: "b", key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, ...at };
   const scan = new LinkScan(target, { network, clock: { nowMs: () => 0 } });
   const addProbes = ({ isLost }: { isLost: boolean }) => {
     for (let i = 0; i < 20; i += 1) scan.estimator.add({ kind: "regular", isLost, isFast: false, atMs: 0 });

@@ -8,7 +8,7 @@ import { SCAN_FIGURES_CODEC } from "../../../../../src/api/messages/message-code
 import { scanDocument, scanRefusalText, scanText } from "../../../../../src/cli/probe/scan-output.js";
 import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import { ibrl } from "../../../../../src/proto/messages.js";
-import { type ScanFigures, scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";
+import { scanNow } from "../../../../../src/sidecar/probe/scan/on-demand-scan.js";
 import type {
   Handshake,
   ScanNetwork,
@@ -80,7 +80,6 @@ async function scan({ drops = () => false, tcp = "connected", mtu = 1_500, hasGo
     key: new Uint8Array(),
     mtu,
     isFailed: false,
-    pacesScans: true,
     ...gossip,
   };
   const scanning = scanNow(target, { network, clock, random: seededRandom(2), signal: new AbortController().signal });
@@ -155,38 +154,8 @@ describe("scanNow", () => {
   });
 });
 
-describe("SCAN_FIGURES_CODEC and release 0.3", () => {
-  const PASSED = { mtu: 1_500, packet_bytes: 1_500, tcp: "connected", tcp_port: 8301 };
-  const failedTests = (figures: ScanFigures): string[] =>
-    scanDocument("web-17", AT, HOST, figures).checks.flatMap(({ test, status }) => (status === "failed" ? [test] : []));
-
-  test.each([
-    ["a good link", 30, 30, []],
-    ["3 % loss", 30, 29, ["loss"]],
-    ["no new flows", 30, 0, ["new-flows"]],
-    ["no reply", 0, 0, ["reply"]],
-  ])("judges the rounds of an old sidecar for %s", (_, regular, others, expected) => {
-    const replies = [regular, ...Array<number>(32).fill(others)];
-    expect(failedTests(SCAN_FIGURES_CODEC.read({ rounds: 30, replies, ...PASSED }))).toEqual(expected);
-  });
-
-  test.each<[string, Link]>([
-    ["a good link", {}],
-    ["10 % loss", { drops: (_, random) => random() < 0.1 }],
-    ["no new flows", { drops: ({ flow }) => flow > 0 }],
-    ["no reply", { drops: () => true }],
-  ])("writes rounds from which an old command finds the same for %s", async (_, link) => {
-    const { figures } = await scan(link);
-    const old = SCAN_FIGURES_CODEC.read({ ...SCAN_FIGURES_CODEC.write(figures), sent: 0 });
-    expect(failedTests(old)).toEqual(failedTests(figures));
-    // The old command needs 300 probes to pass a link.
-    if (figures.answeredNewFlows > 0) expect(old.sent).toBeGreaterThanOrEqual(300);
-  });
-});
-
 describe("scanRefusal", () => {
   test.each([
-    ["unimplemented", `The sidecar at ${AT} cannot scan: it is of release 0.2 or older.`],
     ["scans-off", `The sidecar at ${AT} runs with --probe-scans off.`],
     ["peer-takes-no-scans", "web-17 cannot be scanned"],
     ["no-sidecar", "No sidecar runs on web-17."],

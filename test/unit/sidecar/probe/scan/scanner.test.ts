@@ -30,7 +30,7 @@ class Node {
   openFlows = 0;
   #seconds = 0;
 
-  constructor(peers: number, pacesScans = true, resumedOf?: (peer: number) => Partial<ScanTarget>) {
+  constructor(peers: number, resumedOf?: (peer: number) => Partial<ScanTarget>) {
     const { clock, random } = this;
     const newPort = (): number => 2 + Math.floor(random() * 60_000);
     this.regularPorts = Array.from({ length: peers }, () => 1);
@@ -61,7 +61,7 @@ class Node {
     this.scanner.setTargets(
       this.regularPorts.map((_, port): ScanTarget => {
         const at = { address: "192.0.2.9", port };
-        const target = { id: String(port), key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false, pacesScans };
+        const target = { id: String(port), key: new Uint8Array(), mtu: 1_500, gossip: at, isFailed: false };
         return { ...target, ...at, ...resumedOf?.(port) };
       }),
     );
@@ -173,19 +173,6 @@ describe("Scanner: pace", () => {
     // Requests are followed for half of the time, and cause none in turn.
     expect(node.sent.length).toBeGreaterThan(1_200);
     expect(node.sent.length).toBeLessThan(2_000);
-    expect(node.sent.filter(({ askRounds }) => askRounds !== undefined)).toEqual([]);
-  });
-
-  test("paces the request of a 0.3 peer, and asks such a peer for nothing", async () => {
-    const node = new Node(3, false);
-    await node.pass(60);
-    node.scanner.onScanRequest("1", 10);
-    await node.pass(30);
-    node.impair(() => 0.2);
-    await node.reaches("loss", 60);
-    await node.pass(30);
-    expect(node.sent.filter(({ peer }) => peer === 1).length).toBeGreaterThan(200);
-    expectPaced(node);
     expect(node.sent.filter(({ askRounds }) => askRounds !== undefined)).toEqual([]);
   });
 
@@ -314,7 +301,7 @@ describe("Scanner: missing evidence", () => {
     async (what, lossRatio) => {
       const sent = Math.min(8_000, 100 / lossRatio);
       const lossy = { sent, lost: sent * lossRatio, sinceMs: 5, fault: { what, sinceMs: 5, lossRatio } };
-      const node = new Node(3, true, (peer) => ({
+      const node = new Node(3, (peer) => ({
         earlierLoss: peer === 0 ? lossy : { sent: 8_000, lost: 0, sinceMs: 5 },
       }));
       expect(node.result().counts).toEqual({ sent, lost: lossy.lost });
@@ -364,14 +351,14 @@ describe("Scanner: bad paths from before a restart", () => {
     { pathFault: deadPaths, seconds: 60 },
     { pathFault: lossyPaths, seconds: 270 },
   ])("rules out repaired $pathFault.what within $seconds s, and then rests", async ({ pathFault, seconds }) => {
-    const node = new Node(1, true, () => ({ pathFault }));
+    const node = new Node(1, () => ({ pathFault }));
     await node.pass(seconds);
     expect(mayContinue(pathFault, node.result())).toBe(false);
     expect(await packetsInOneMinute(node)).toBeLessThan(20);
   });
 
   test("pauses after each burst of losses, and assumes a rate limit only at the fourth", async () => {
-    const node = new Node(1, true, () => ({ pathFault: lossyPaths }));
+    const node = new Node(1, () => ({ pathFault: lossyPaths }));
     await node.pass(20);
     for (let burst = 0; burst < 4; burst += 1) {
       expect(node.rateLimits).toEqual([]);
@@ -385,7 +372,7 @@ describe("Scanner: bad paths from before a restart", () => {
   });
 
   test("rests while a firewall drops all new flows", async () => {
-    const node = new Node(1, true, () => ({ pathFault: deadPaths }));
+    const node = new Node(1, () => ({ pathFault: deadPaths }));
     node.impair(({ port }) => Number(port !== node.regularPorts[0]));
     await node.reaches("new-flows", 300);
     expect(await packetsInOneMinute(node)).toBeLessThan(20);

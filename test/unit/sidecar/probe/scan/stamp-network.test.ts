@@ -91,7 +91,6 @@ async function loopbackLink() {
     key: KEY,
     mtu: 1_500,
     isFailed: false,
-    pacesScans: true,
   };
   const exchange = (probes: ScanProbe[], timeoutMs = LONG_TIMEOUT_MS, askRounds = 0) => {
     settings.timeoutMs = timeoutMs;

@@ -170,14 +170,11 @@ describe("Reflector", () => {
     expect(delayOf(6)).toBe(0);
   });
 
-  test.each([
-    ["4 if the peer paces its scans", true, 4],
-    ["all if the peer is of release 0.3", false, 33],
-  ])("of 33 scan probes that arrive at once, answers %s", (_, pacesScans, answered) => {
+  test("answers 4 of 33 scan probes that arrive at once", () => {
     const key = Buffer.alloc(32, 1);
-    const { reflector, send } = bench([{ ...known, key, pacesScans }]);
+    const { reflector, send } = bench([{ ...known, key }]);
     for (let sequence = 0; sequence < 33; sequence += 1) send(probe(sequence, { ssid: 0, key }));
-    expect(reflector.counters).toMatchObject({ answered, dropped: { rate: 33 - answered } });
+    expect(reflector.counters).toMatchObject({ answered: 4, dropped: { rate: 29 } });
   });
 
   test("distinguishes two peers at one address by their keys", () => {

@@ -3,9 +3,9 @@
  * The exception covers only the file that the sidecar last ran with, so each start records that file's hash.
  */
 import { join } from "node:path";
-import { readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
-import { readEpoch } from "../../sidecar/disk/epoch.js";
-import type { ClusterPolicy } from "./policies/cluster-policy.js";
+import { readPrivateFile, writeAtomically } from "../../../sidecar/disk/atomic-file.js";
+import { readEpoch } from "../../../sidecar/disk/epoch.js";
+import type { ClusterPolicy } from "./cluster-policy.js";
 
 /**
  * The file in the state directory that holds the hash of the cluster policy with which the sidecar last started. It is

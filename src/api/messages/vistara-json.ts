@@ -7,7 +7,7 @@ import Long from "long";
 export type Json = string | number | boolean | Json[] | { [name: string]: Json };
 
 /** `value` must be a message in the plain-object form of src/proto (a `$Properties` type). */
-export function legacyJson(value: object): { [name: string]: Json } {
+export function vistaraJson(value: object): { [name: string]: Json } {
   const json: { [name: string]: Json } = {};
   for (const name of Object.keys(value)) {
     const written = toJsonValue(value[name as keyof object]);
@@ -25,5 +25,5 @@ function toJsonValue(value: unknown): Json | undefined {
     // Empty elements of a list are kept, as in Go's encoding/json.
     return value.length === 0 ? undefined : value.map((element) => toJsonValue(element) ?? "");
   }
-  return typeof value === "object" ? legacyJson(value) : undefined;
+  return typeof value === "object" ? vistaraJson(value) : undefined;
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { RawSettings } from "../../../src/runtime/settings/settings.js";
 import { resolveSettings } from "../../../src/settings.js";
 import { readBandwidthTests } from "../../../src/features/bandwidth/bandwidth-file.js";
-import { withEarlierDefaults } from "../../../src/features/earlier-releases.js";
+import { withEarlierDefaults } from "../../../src/features/stored-defaults.js";
 import { tempDir } from "../../harness/temp-dir.js";
 
 const TEST = { id: 7, peer: "host-2", endedAtMs: 1_766_532_451_436, kbit: 99_046, isSteady: true, hasSent: false };
