@@ -30,6 +30,7 @@ export type NomadJobs = Omit<
   | "clients"
   | "eligibility"
   | "userJobs"
+  | "stuckJobs"
   | "volumes"
   | "permissionTests"
 >;

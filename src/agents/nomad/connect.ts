@@ -14,6 +14,7 @@ import { nodeCalls } from "./calls/nodes.js";
 import { createSender, type NomadLimits } from "./calls/sender.js";
 import { tokenCalls } from "./calls/tokens.js";
 import { steeringCalls } from "./steering/calls.js";
+import { stuckJobFinder } from "./steering/stuck-job-finder.js";
 import { permissionTests } from "./permissions.js";
 import type { NomadSettings } from "./settings.js";
 import { userJobCalls } from "./user-jobs.js";
@@ -33,8 +34,10 @@ export function connectNomad(
   { onSkipped = () => {}, http, ...given }: Partial<NomadLimits> & { onSkipped?: OnSkipped; http?: HttpClient } = {},
 ) {
   const sender = createSender(settings, { ...DEFAULT_LIMITS, ...given }, onSkipped, http);
+  const nodes = nodeCalls(sender);
+  const userJobs = userJobCalls(sender.send);
   return {
-    ...nodeCalls(sender),
+    ...nodes,
     ...clientCalls(sender.send),
     ...drainCalls(sender),
     ...jobCalls(sender),
@@ -43,7 +46,8 @@ export function connectNomad(
     ...tokenCalls(sender.send),
     steering: steeringCalls(sender.send),
     evictions: evictionCalls(sender),
-    userJobs: userJobCalls(sender.send),
+    userJobs,
+    stuckJobs: stuckJobFinder({ send: sender.send, ...nodes, ...userJobs }),
     volumes: volumeCalls(sender.send),
     permissionTests: permissionTests(sender.send),
     /** Reads the certificate files again if they have changed. Throws SettingsError, and then keeps the old ones. */

@@ -87,7 +87,8 @@ export function userJobCalls(send: SendNomadCall) {
       return send({ ...JOB_LIST, query: { namespace: "*", filter } }, decodeRevisions);
     },
     /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */
-    requireAllNamespaces: () => send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}),
+    requireAllNamespaces: (options?: NomadCallOptions) =>
+      send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}, options),
     /** Returns the canaries of each group whose deployment is in progress and not promoted. */
     unpromotedCanaries: (name: JobName) => send(callFor(name, "/deployment"), decodeUnpromotedCanaries),
     /** Lists the IDs of the clients that do not match a filter of node-filters.ts. */

@@ -1,0 +1,79 @@
+/**
+ * Recognizes a stuck job, whose failed or rejected update Nomad would resume at the job's next evaluation. It does no
+ * I/O. A failed deployment is no evidence, because Nomad collects it within minutes.
+ */
+import * as json from "../../../base/json/json-fields.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
+import type { JobName } from "../job-name.js";
+import type { GroupAllocation } from "./allocations.js";
+import { allowsDatacenter } from "./placement-rules.js";
+
+export interface JobUpdate {
+  version: number;
+  /** True for a system job. Before Nomad 1.11 it has no deployments, and must not be tested. */
+  isSystem: boolean;
+  /** The groups that an update gives canaries. */
+  canaryGroups: readonly string[];
+  /** The state of the current version's deployment, if that is active. */
+  deployment: "running" | "paused" | undefined;
+  allocations: readonly Pick<
+    GroupAllocation,
+    "clientId" | "group" | "jobVersion" | "status" | "isLive" | "wasHealthy"
+  >[];
+}
+
+export interface JobRevert extends JobName {
+  revertTo: number;
+}
+
+export interface StuckJob extends JobRevert {
+  /** A change of any of these clients makes Nomad evaluate the job. A datacenter can contain the wildcard `*`. */
+  reach: { pool: string; datacenters: readonly string[] } | { clientIds: ReadonlySet<string> };
+}
+
+/**
+ * Returns the version to revert a stuck job to, or undefined if the job is not stuck. That is the oldest version that
+ * still runs, because no later one has replaced all of its allocations.
+ */
+export function versionToRevertTo(update: JobUpdate, isReady: (clientId: string) => boolean): number | undefined {
+  const older = update.allocations.filter(
+    (one) => one.jobVersion < update.version && one.isLive && one.status === "running" && isReady(one.clientId),
+  );
+  if (older.length === 0 || !hasStalled(update)) return undefined;
+  return older.reduce((oldest, { jobVersion }) => Math.min(oldest, jobVersion), update.version);
+}
+
+function hasStalled({ version, isSystem, canaryGroups, deployment, allocations }: JobUpdate): boolean {
+  const current = allocations.filter(({ jobVersion }) => jobVersion === version);
+  // A system deployment runs until its progress deadline, and each evaluation meanwhile replaces more good allocations.
+  if (isSystem)
+    return deployment !== "running" || current.some((one) => one.status === "failed" || one.wasHealthy === false);
+  // A group that the update does not change gets the new version in place, so each group is judged by itself.
+  const hasNoCanary = (name: string) => !current.some(({ group, isLive }) => group === name && isLive);
+  return deployment === undefined && canaryGroups.some(hasNoCanary);
+}
+
+const groupUpdates = json.property(
+  "TaskGroups",
+  json.arrayOrEmpty(
+    json.object({
+      name: json.at("Name", json.text),
+      count: json.at("Count", json.count),
+      canaries: json.at("Update.Canary", json.withDefault(json.count, 0)),
+    }),
+  ),
+);
+
+export function canaryGroupsOf(job: json.JsonObject): string[] {
+  return groupUpdates.read(job).flatMap(({ name, count, canaries }) => (count > 0 && canaries > 0 ? name : []));
+}
+
+/** IBRL changes nothing on a client that a stuck job holds. */
+export function holds({ reach }: StuckJob, client: { id: string; pool: string; datacenter: string }): boolean {
+  if ("clientIds" in reach) return reach.clientIds.has(client.id);
+  return (reach.pool === "all" || reach.pool === client.pool) && allowsDatacenter(reach.datacenters, client.datacenter);
+}
+
+export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string {
+  return `nomad job revert -namespace=${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
+}

@@ -1,0 +1,105 @@
+/** Tests which requests the finder makes, with scripted responses. The long suite `rank-writes` runs it on Nomad. */
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
+import { stuckJobFinder } from "../../../../../src/agents/nomad/steering/stuck-job-finder.js";
+
+const allocation = (NodeID: string, JobVersion: number, ClientStatus = "running") => ({
+  ID: `${NodeID}-${JobVersion}`,
+  Name: "web.web[0]",
+  TaskGroup: "web",
+  NodeID,
+  JobVersion,
+  ClientStatus,
+  DesiredStatus: ClientStatus === "running" ? "run" : "stop",
+});
+
+function nomadWith(Type: string, { Canary = 1, serverVersion = "1.11.3" } = {}) {
+  const responses: Record<string, unknown> = {
+    "/v1/jobs": [{ ID: "web", Namespace: "shop", Type, JobModifyIndex: 70 }],
+    "/v1/job/web": {
+      Type,
+      Version: 3,
+      NodePool: "edge",
+      Datacenters: ["eu-*"],
+      TaskGroups: [{ Name: "web", Count: 1, Update: { Canary } }],
+    },
+    "/v1/job/web/allocations": [allocation("a", 2), allocation("b", 3, "complete")],
+    "/v1/job/web/deployment": null,
+    "/v1/nodes": [],
+  };
+  const paths: string[] = [];
+  const token = { readsAll: true };
+  const find = stuckJobFinder({
+    send: async ({ path }, decode) => {
+      paths.push(path);
+      if (responses[path] === undefined) throw new NomadError("not-found", "job", "job not found");
+      return decode(responses[path]);
+    },
+    serverVersions: async () => [serverVersion],
+    requireAllNamespaces: async () => {
+      if (!token.readsAll) throw new NomadError("permission", "jobs", "Permission denied");
+    },
+  });
+  return { find, responses, paths, token };
+}
+
+const WEB = { namespace: "shop", jobId: "web", revertTo: 2 };
+
+describe("stuckJobFinder", () => {
+  test("gives a system job its pool and datacenters, and a service the clients of all its allocations", async () => {
+    expect(await nomadWith("system").find()).toEqual([{ ...WEB, reach: { pool: "edge", datacenters: ["eu-*"] } }]);
+    expect(await nomadWith("service").find()).toEqual([{ ...WEB, reach: { clientIds: new Set(["a", "b"]) } }]);
+  });
+
+  test.each([
+    [3, "running", 0],
+    [3, "paused", 1],
+    [3, "failed", 1],
+    [2, "running", 1],
+    [2, "successful", 1],
+  ])("with a system deployment of version %d that is %s, finds %d", async (JobVersion, Status, count) => {
+    const { find, responses } = nomadWith("system");
+    responses["/v1/job/web/deployment"] = { JobVersion, Status };
+    expect(await find()).toHaveLength(count);
+  });
+
+  test("does not read a system job before Nomad 1.11, where each staggered update would look stuck", async () => {
+    const { find, paths } = nomadWith("system", { serverVersion: "1.10.5" });
+    expect(await find()).toEqual([]);
+    expect(paths).toEqual(["/v1/jobs"]);
+  });
+
+  test("ignores an old allocation on a client that is not ready", async () => {
+    const { find, responses } = nomadWith("service");
+    responses["/v1/nodes"] = [{ ID: "a" }];
+    expect(await find()).toEqual([]);
+  });
+
+  test("reads a job that cannot become stuck only once for each revision", async () => {
+    const { find, paths, responses } = nomadWith("service", { Canary: 0 });
+    await find();
+    await find();
+    responses["/v1/jobs"] = [{ ID: "web", Namespace: "shop", Type: "service", JobModifyIndex: 71 }];
+    await find();
+    expect(paths).toEqual(["/v1/jobs", "/v1/job/web", "/v1/jobs", "/v1/jobs", "/v1/job/web"]);
+  });
+
+  test("notices that a deployment has failed since the last check", async () => {
+    const { find, responses } = nomadWith("service");
+    responses["/v1/job/web/deployment"] = { JobVersion: 3, Status: "running" };
+    expect(await find()).toEqual([]);
+    responses["/v1/job/web/deployment"] = null;
+    expect(await find()).toMatchObject([WEB]);
+  });
+
+  test("skips a job that was purged after the list", async () => {
+    const { find, responses } = nomadWith("service");
+    delete responses["/v1/job/web"];
+    expect(await find()).toEqual([]);
+  });
+
+  test("rejects if the token cannot see every namespace", async () => {
+    const { find, token } = nomadWith("service");
+    token.readsAll = false;
+    await expect(find()).rejects.toMatchObject({ code: "permission" });
+  });
+});
