@@ -1,6 +1,6 @@
 /**
  * Measures what a job gains from the blocks of `policy render`, on real Nomad in two or three datacenters. It compares
- * Nomad alone, the policy without and with `--spread`, and the best placement by hand.
+ * Nomad alone, the policy with and without `--no-spread`, and the best placement by hand.
  * It needs root, network namespaces, curl and redis-server.
  */
 import { existsSync } from "node:fs";
@@ -66,8 +66,8 @@ await runBench(FLAGS, async ({ layouts, zones, "hosts-per-zone": hostsPerZone, "
       columns: [
         { key: "figure", heading: "figure" },
         { key: "alone", heading: "Nomad alone", digits: 3 },
-        { key: "policy", heading: "policy", digits: 3 },
-        { key: "spread", heading: "policy with --spread", digits: 3 },
+        { key: "policy", heading: "policy with --no-spread", digits: 3 },
+        { key: "spread", heading: "policy", digits: 3 },
         { key: "hand", heading: "best by hand", digits: 3 },
         { key: "gainPercent", heading: "share of the best gain, %" },
       ],
@@ -107,8 +107,8 @@ async function measureLayouts(
   await zoned.ranksFavour("near-db", zone);
   if (hasPrices) await zoned.ranksFavour("cost-optimized", "b");
   const render = async (...args: string[]) => (await zoned.leader.run("policy", "render", ...args)).stdout;
-  const near = `${await render("near-db")}\n${FOLLOW_ANYWHERE}`;
-  const spread = `${await render("near-db", "--spread")}\n${FOLLOW_ANYWHERE}`;
+  const near = `${await render("near-db", "--no-spread")}\n${FOLLOW_ANYWHERE}`;
+  const spread = `${await render("near-db")}\n${FOLLOW_ANYWHERE}`;
   const cheap = { alone: "", policy: await render("cost-optimized"), hand: onlyOn(zoned.hostsIn("b")) };
   const samples: Sample[] = [];
   for (let layout = 1; layout <= layouts; layout++) {

@@ -9,28 +9,29 @@ job "api" {
     ibrl_cross_datacenters = "true" # only needed if your zones are Nomad datacenters
   }
 
-  # `hypercore policy render near-pg` prints these three blocks, which gather the job in the database's zone.
-  # To keep serving if that zone dies, replace all three with the output of --spread.
+  # `hypercore policy render near-pg` prints these three blocks. Two allocations run beside the database, and the third
+  # keeps serving if that zone dies.
 
-  # Prefers the best nodes, which have rank 1.
+  # Prefers every node that has no network fault.
   affinity {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
-    operator  = ">"
-    value     = "1"
-    weight    = -61
+    operator  = "!="
+    value     = "6"
+    weight    = 100
   }
-  # Then prefers the nodes of rank 2.
-  affinity {
-    attribute = "${meta.unique.ibrl.rank.near-pg}"
-    operator  = ">"
-    value     = "2"
-    weight    = -40
+  # Puts half to two thirds near the target. The percentages are only weights.
+  spread {
+    attribute = "${meta.unique.ibrl.side.near-pg}"
+    weight    = 100
+    target "near" { percent = 32 }
+    target "far" { percent = 22 }
   }
-  # Uses faulty (6) and refused (9) nodes last. Do not remove the target "0".
+  # Uses unmeasured (5), faulty (6) and refused (9) nodes last. Do not remove "0".
   spread {
     attribute = "${meta.unique.ibrl.rank.near-pg}"
     weight    = 1
     target "0" { percent = 1 }
+    target "5" { percent = 0 }
     target "6" { percent = 0 }
     target "9" { percent = 0 }
   }

@@ -56,15 +56,15 @@ async function showFault(path) {
   await page.screenshot({ path, clip: CLIP });
 }
 
-/** Fails the database over, and waits until the job's last allocation is on its way. */
+/** Fails the database over, and waits until an allocation is on its way. */
 async function showMove(path) {
   const { url, directory } = await startCluster("--zones");
   const page = await browser.newPage({ viewport: PLACEMENT_VIEWPORT, deviceScaleFactor: 2 });
   await page.goto(new URL("#placement", url).href);
   execFileSync(join(directory, "nomad"), ["job", "run", join(root, "nomad/near-database.nomad.hcl")]);
-  await waitForStatus(page, "3 of 3 allocations run beside", ".placement");
+  await waitForStatus(page, "2 of 3 allocations run beside", ".placement");
   startDev("--failover", directory);
-  await waitForStatus(page, /2 of 3 allocations run beside.*moving to/, ".placement");
+  await waitForStatus(page, /1 of 3 allocations runs beside.*moving to/, ".placement");
   const [tabs, zones] = await Promise.all([".tabs", ".zones"].map((part) => page.locator(part).boundingBox()));
   const height = zones.y + zones.height + MARGIN_PX - tabs.y;
   await page.screenshot({ path, clip: { x: 0, y: tabs.y + 1, width: PLACEMENT_VIEWPORT.width, height } });

@@ -4,8 +4,21 @@ import { runCli } from "../harness/built-cli.js";
 const render = (...flags: string[]) => runCli(["policy", "render", "near-pg", "--grpc-addr=127.0.0.1:1", ...flags]);
 
 describe("policy render without a cluster", () => {
-  test("prints the blocks, names --spread, and warns that the name is unchecked", async () => {
-    const { code, stdout, stderr } = await render();
+  test("asks for a flag, because it cannot tell whether the policy has a target", async () => {
+    const stderr = expect.stringMatching(/add\s+--spread.*add\s+--no-spread/s);
+    expect(await render()).toEqual({ code: 2, stdout: "", stderr });
+  });
+
+  test.each([
+    ["near-db", true],
+    ["cost-optimized", false],
+  ])("knows whether the shipped policy %s has a target", async (name, spreads) => {
+    const { code, stdout } = await runCli(["policy", "render", name, "--grpc-addr=127.0.0.1:1"]);
+    expect([code, stdout.includes("ibrl.side"), stdout.includes("in one zone")]).toEqual([0, spreads, false]);
+  });
+
+  test("prints the gathering blocks for --no-spread, and warns that the name is unchecked", async () => {
+    const { code, stdout, stderr } = await render("--no-spread");
     expect([code, stdout.match(/^\w+/gm)]).toEqual([0, ["affinity", "affinity", "spread"]]);
     expect(stdout).toMatch(/^# .*will run in one zone.*\n# .*--spread/m);
     expect(stderr).toContain("The policy name near-pg was not checked");
@@ -26,7 +39,7 @@ describe("policy render without a cluster", () => {
         },
         { Attribute: "${meta.unique.ibrl.rank.near-pg}", Weight: 1 },
       ],
-      warnings: expect.arrayContaining([expect.stringContaining("both inside and outside the zone")]),
+      warnings: expect.arrayContaining([expect.stringContaining("was not checked")]),
     });
   });
 

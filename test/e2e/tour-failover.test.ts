@@ -26,21 +26,22 @@ testUnless(missing("chromium"))(
       await page.goto(/http:\S+#placement/.exec(dev.output)?.[0] ?? "");
       await see("primary.postgres is in zone-a. No job follows the policy near-pg.");
       await run(runJob);
-      await see("3 of 3 allocations run beside primary.postgres in zone-a.");
-      // The zones are as far apart as regions.
-      expect(await run("node bin/run.js policy render near-pg --spread 2>&1")).toMatch(
-        /target "near".*warning: node-3, node-4 are up to \d+ ms from/s,
-      );
+      await see("2 of 3 allocations run beside primary.postgres in zone-a.");
       // Other local clusters may run at the same time.
       await run(`${failOver} DIRECTORY`);
       await see(/ beside primary\.postgres in zone-b\. One is moving\.$/);
-      await see("3 of 3 allocations run beside primary.postgres in zone-b.");
+      await see("2 of 3 allocations run beside primary.postgres in zone-b.");
       await see(/an allocation left node-\d to follow the ranks/);
       const stdout = await run("DIRECTORY/nomad job allocs -json api");
       const wanted = (JSON.parse(stdout) as { DesiredStatus: string; NodeName: string }[]).filter(
         ({ DesiredStatus }) => DesiredStatus === "run",
       );
-      expect(wanted.map(({ NodeName }) => NodeName).join()).toMatch(/^(node-[34],?){3}$/);
+      expect(
+        wanted
+          .map(({ NodeName }) => NodeName)
+          .sort()
+          .join(),
+      ).toMatch(/^node-[12],node-[34],node-[34]$/);
     } finally {
       await Promise.all([dev.stop(), browser.close()]);
     }

@@ -94,7 +94,7 @@ export class InstallLab extends Journey {
   /** Pastes the output of `policy render` into a job, and runs it. */
   async runSteeredJob(name: string, policy: string, count: number): Promise<void> {
     const task = 'task "main" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
-    const blocks = await this.run(`hypercore policy render ${policy}`);
+    const blocks = await this.run(`hypercore policy render ${policy} --count ${count}`);
     const job = `job "${name}" {\n${blocks}group "${name}" {\ncount = ${count}\n${task}\n}\n}\n`;
     writeFileSync(join(this.folder.path, `${name}.nomad.hcl`), job);
     await this.run(`nomad job run -detach ${name}.nomad.hcl`);

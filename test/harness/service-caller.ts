@@ -12,7 +12,7 @@ export interface WebJob {
   count: number;
   provider: string;
   maxPerNode?: number;
-  /** True if the job has the blocks of `policy render --spread`, and nothing else keeps a pair apart. */
+  /** True if the job has the default blocks of `policy render`, and nothing else keeps a pair apart. */
   hasSpread?: boolean;
   startsInS?: number;
   memoryMb?: number;
@@ -30,7 +30,7 @@ export async function runWebJob(
   }`;
   const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
   const job = `job "${name}" {
-    ${await lab.run(`hypercore policy render ${policy}${hasSpread ? " --spread" : ""}`)}
+    ${await lab.run(`hypercore policy render ${policy}${hasSpread ? "" : " --no-spread"}`)}
     ${FOLLOW_ANYWHERE}
     group "${name}" {
       count          = ${count}

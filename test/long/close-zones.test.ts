@@ -165,9 +165,7 @@ step("places each job in its database's zone", async () => {
 });
 
 independentCase("shows both sides for a spread", async () => {
-  expect(await lab.run(`hypercore policy render ${API.policy} --spread 2>&1`)).toMatch(
-    /^(?!.*--spread).*target "near"/s,
-  );
+  expect(await lab.run(`hypercore policy render ${API.policy} 2>&1`)).toMatch(/^(?!.*--no-spread).*target "near"/s);
 });
 
 step("follows a switchover of Patroni", async () => {

@@ -123,7 +123,7 @@ step("without the ACL rule the command names it, and with it Nomad prefers the p
 
 step("three copies start beside the primary and follow a switchover, with two healthy throughout", async () => {
   const meta = printedBlock("run-near-a-database.md", "hcl", "ibrl_follow_ranks");
-  const gathering = fromPage("policy render").map((command) => command.replace(" --spread", ""));
+  const gathering = fromPage("policy render").map((command) => `${command} --no-spread`);
   await runJob("api", (await lab.run(...gathering)) + meta, "count = 3");
   expect(await healthyCopies()).toBe("aaa");
   await patroni.switchOver(0, 2);

@@ -120,7 +120,7 @@ step("the recipe marks only the primary, and the policy ranks its node best", as
 });
 
 step("cluster explain shows which job is in a dry run", async () => {
-  const blocks = await lab.run("hypercore policy render near-redis");
+  const blocks = await lab.run("hypercore policy render near-redis --no-spread");
   for (const [job, mode] of Object.entries({ dry: "dry-run", twin: "true" })) {
     const meta = `meta {\nibrl_follow_ranks = "${mode}"\nibrl_cross_datacenters = "true"\n}`;
     const group = `group "web" {\ncount = 3\n${taskBlock(["/bin/sleep", "86400"])}\n}`;

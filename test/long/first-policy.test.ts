@@ -90,12 +90,12 @@ step("a second --near gets a command for each service", async () => {
 });
 
 step("one label in Nomad ends a tie of the zones, and gives the spread both sides", async () => {
-  const render = () => lab.run("hypercore policy render near-pg --spread 2>&1");
-  expect(await render()).toContain("--spread was ignored");
+  const render = () => lab.run("hypercore policy render near-pg 2>&1");
+  expect(await render()).toMatch(/target "near".*--no-spread/s);
   const command = advised(await tieWarning("near-pg"), "nomad node meta apply");
   for (const n of [1, 2, 3]) await lab.run(command.replace("ID", `$ID${n}`).replace("NAME", `zone-${n}`));
   await expectBest("near-pg", ONLY_FIRST);
-  await eventually(async () => expect(await render()).toMatch(/^(?!.*--spread).*target "near"/s), WAIT);
+  await eventually(async () => expect(await render()).toMatch(/^(?!.*--no-spread).*target "near"/s), WAIT);
 });
 
 step("a policy whose two targets tie the zones gets a command for one", async () => {
@@ -129,7 +129,10 @@ step("a service in Nomad's registry gets the flag to add, and needs no --force",
 });
 
 step("a job with two policies follows once it has only one", async () => {
-  await runFollower("shop", await lab.run("hypercore policy render near-pg; hypercore policy render near-redis"));
+  await runFollower(
+    "shop",
+    await lab.run("hypercore policy render near-pg --no-spread; hypercore policy render near-redis --no-spread"),
+  );
   expect(await hypercore("cluster explain shop")).toContain(ONE_SERVICE);
   await runFollower("shop", await lab.run(advised(await hypercore("cluster explain"), "hypercore policy render")));
   await eventually(
@@ -143,7 +146,7 @@ step("a job with two policies follows once it has only one", async () => {
 });
 
 step("with one client in each zone, one stop brings two of three allocations near again", async () => {
-  await runFollower("api", await lab.run("hypercore policy render near-pg"));
+  await runFollower("api", await lab.run("hypercore policy render near-pg --no-spread"));
   const [first, second, third = ""] = (await lab.running("api")).map(({ NodeName }) => NodeName);
   expect([first, second, third]).toEqual(["node-1", "node-1", expect.not.stringMatching("node-1")]);
   await promote(third);

@@ -47,7 +47,7 @@ beforeAll(async () => {
   failureDiagnostics.add(async () => JSON.stringify(await zoned.ledger().catch(String)));
   await zoned.fill(({ name }) => (zoned.zoneOf(name) === "b" ? 0.9999 : 0.01));
   await zoned.ranksFavour(POLICY, "b");
-  blocks = (await zoned.leader.run("policy", "render", POLICY)).stdout;
+  blocks = (await zoned.leader.run("policy", "render", POLICY, "--no-spread")).stdout;
   await run("local", 3, FOLLOW);
   await run("crossing", 3, FOLLOW_ANYWHERE);
   await run("bound", 3, `datacenters = ["a"]\n${FOLLOW_ANYWHERE}`);

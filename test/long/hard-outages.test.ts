@@ -126,7 +126,7 @@ step("the sidecars have their prices, and both jobs run in the primary's zone an
   await register(REPLICA, "replica");
   await lab.run(`hypercore policy put ${POLICY} --near primary.orders`);
   await expectRanks(HEALTHY_RANKS);
-  await runJob("following", `${await lab.run(`hypercore policy render ${POLICY} --spread`)}\n${FOLLOW_ANYWHERE}`);
+  await runJob("following", `${await lab.run(`hypercore policy render ${POLICY}`)}\n${FOLLOW_ANYWHERE}`);
   await runJob("plain", "");
   await eventually(async () => {
     const deployments = await lab.readNomad<{ Status: string }[]>("/v1/deployments");

@@ -102,7 +102,7 @@ beforeAll(async () => {
   const dearest = onlyOn(["host-5", "host-6"].map((name) => lab.jobs.host(name)));
   await lab.jobs.runJob("filler", `type = "system"\nnode_pool = "all"\n${dearest}\ngroup "main" {\n${filler}\n}`);
   await eventually(async () => expect(await lab.ranks(POLICY)).toBe("113341"), PATIENTLY);
-  blocks = (await lab.shell(`hypercore policy render ${POLICY}`)).stdout;
+  blocks = (await lab.shell(`hypercore policy render ${POLICY} --no-spread`)).stdout;
   for (const name of ["render", "gateway"] as const) await submit(name, blocks);
   await submit("shop", blocks, { canary: 1 });
 }, STEP_MS);

@@ -124,7 +124,7 @@ beforeAll(async () => {
   // Nomad alone prefers the fuller nodes, which are in the wrong zone.
   await zoned.fill(({ name }) => (zoned.zoneOf(name) === "b" ? 0.4 : 0.2));
   await moveDatabase("a");
-  blocks = (await zoned.leader.run("policy", "render", "near-db")).stdout;
+  blocks = (await zoned.leader.run("policy", "render", "near-db", "--no-spread")).stdout;
 }, STEP_MS);
 afterAll(() => zoned?.lab.end(), 120_000);
 

@@ -17,13 +17,13 @@ afterAll(() => dev.stop(), 60_000);
 
 const consul = { getJson: async <T>(path: string) => (await (await fetch(dev.consulUrl + path)).json()) as T };
 
-/** Returns the lowest number of allocations that have served meanwhile. */
+/** Waits until two of the three allocations serve in the zone. Returns the lowest number of allocations that have served meanwhile. */
 async function untilJobRunsIn(zone: keyof typeof ZONE_NODES): Promise<number> {
   let fewest = Infinity;
   await eventually(async () => {
     const nodes = await passingNodes(consul, "api");
     fewest = Math.min(fewest, nodes.length);
-    expect(nodes).toEqual(Array(3).fill(expect.stringMatching(ZONE_NODES[zone])));
+    expect([nodes.length, nodes.filter((node) => ZONE_NODES[zone].test(node)).length]).toEqual([3, 2]);
   }, FOLLOWING);
   return fewest;
 }
@@ -36,7 +36,7 @@ test(
     expect(dev.output).toContain("nomad-follow-after is 10s");
     await dev.run(dev.suggested("job run"));
     await untilJobRunsIn("zone-a");
-    expect(await dev.run(dev.suggested("cluster explain"))).toContain("3 of 3");
+    expect(await dev.run(dev.suggested("cluster explain"))).toContain("2 of 3");
   },
   TIMEOUT_MS,
 );

@@ -83,7 +83,7 @@ async function changeLeader(): Promise<void> {
 }
 
 step("cluster explain warns of a missing delay, a restarting template and a namespace before any move", async () => {
-  const job = `${await lab.run("hypercore policy render near-orders")}\n${FOLLOW_ANYWHERE}`;
+  const job = `${await lab.run("hypercore policy render near-orders --no-spread")}\n${FOLLOW_ANYWHERE}`;
   const secret = template('{{ with nomadVar "nomad/jobs/api" }}{{ .secret }}{{ end }}', 'change_mode = "noop"');
   const upstreams = '{{ range nomadService "api" }}{{ .ID }}{{ end }}';
   await runJob("api", { job, task: `service {\nname = "api"\nprovider = "nomad"\n}\n${secret}` });

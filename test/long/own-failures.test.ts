@@ -113,7 +113,7 @@ step("a pause holds a job through a failover and a change of leader, while the r
   await lab.putDatabase("orders", "a");
   await expectRanks(ranksByHost("any", 1, [2, 3, 4], [2, 3, 4]));
   const meta = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_datacenters = "true"\n}';
-  const blocks = await lab.run("hypercore policy render near-orders");
+  const blocks = await lab.run("hypercore policy render near-orders --no-spread");
   await lab.run(
     `nomad job run - <<'END'\njob "api" {\n${blocks}${meta}\ngroup "api" {\ncount = 3\n${sleepingTask("32")}\n}\n}\nEND`,
   );

@@ -88,7 +88,7 @@ async function storePolicy(): Promise<void> {
 /** A `shutdown_delay` would only lengthen the outage of a single allocation. */
 async function runJob(job: Job): Promise<void> {
   const count = COUNTS[job];
-  const { stdout: blocks } = await zoned.leader.run("policy", "render", POLICY, `--count=${count}`);
+  const { stdout: blocks } = await zoned.leader.run("policy", "render", POLICY, "--no-spread", `--count=${count}`);
   const group = `group "web" {
     count = ${count}
     ${count < 3 ? `meta { ibrl_min_healthy = "${count - 1}" }` : ""}

@@ -108,7 +108,7 @@ async function outputOf(exitCode: number, ...commands: string[]): Promise<string
 
 async function runJob(name: string, policy: string, count: number, inJob: string): Promise<void> {
   const file = `job "${name}" {
-    ${await lab.run(as.operator, `hypercore policy render ${policy}`)}
+    ${await lab.run(as.operator, `hypercore policy render ${policy} --no-spread`)}
     ${inJob}
     update { min_healthy_time = "1s" }
     group "${name}" {

@@ -174,9 +174,9 @@ export default class PolicyPut extends PlainCommand {
     const awaited = { ...signed.record, among };
     const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
-    const { targets = [], hasBothSides } = (await readPolicySummaries([name], stored))[0] ?? {};
+    const { targets = [], advice } = (await readPolicySummaries([name], stored))[0] ?? {};
     for (const text of placeTexts(targets)) this.log(printable(text));
-    this.log(steeringText({ name, steering: { state: "steers" }, hasBothSides }));
+    this.log(steeringText({ name, steering: { state: "steers" }, advice }));
     return { schemaVersion: 1, ...storedPolicyDocument(signed), targets, warnings };
   }
 

@@ -18,11 +18,12 @@ export default class PolicyRender extends PlainCommand {
   static override description =
     "Paste the blocks into a job or a group, replacing any that you rendered earlier for this policy. " +
     "Nomad then prefers the nodes that the policy ranks best, and uses faulty nodes last. " +
+    "If the policy has a target, such as a database, a part of each group stays in other zones. " +
     "`hypercore policy list` shows which policies steer jobs. " +
     "Warnings go to standard error.\n\n" +
-    "The command also works without access to the cluster, but then it cannot check the policy's name. " +
-    "Only --hard needs the cluster, unless the policy is a shipped one.";
-  static override examples = this.examplesWith("cost-optimized", "near-db --spread", "low-latency --hard");
+    "Without access to the cluster, the command knows only the shipped policies. " +
+    "For any other policy, it then needs --spread or --no-spread, and refuses --hard.";
+  static override examples = this.examplesWith("cost-optimized", "near-db --no-spread", "low-latency --hard");
   static override args = {
     name: Args.string({ description: "Name of a stored or shipped policy, such as cost-optimized.", required: true }),
   };
@@ -34,7 +35,10 @@ export default class PolicyRender extends PlainCommand {
       min: 1,
     }),
     spread: Flags.boolean({
-      summary: "Keep a third to a half of each group outside the zone of the policy's target.",
+      summary:
+        "Keep a third to a half of each group outside the zone of the policy's target. " +
+        "--no-spread gathers the job in that zone. Default: spread if the policy has a target, except with --count 1.",
+      allowNo: true,
     }),
     hard: Flags.boolean({
       summary: "Add a constraint against nodes that the policy refuses. If it refuses all nodes, the job cannot start.",
@@ -53,12 +57,12 @@ export default class PolicyRender extends PlainCommand {
       throw new UsageError(
         `${printable(name)} is not a policy name. Store a file with \`hypercore policy put\` first.`,
       );
-    const { spread, warnings } = await checkRender({ name, count, hard, spread: flags.spread }, flags);
+    const { spread, hasTarget, warnings } = await checkRender({ name, count, hard, spread: flags.spread }, flags);
     const blocks = rankBlocks(name, { count, hard, spread });
     const hcl = flags.templatefile ? escapeForTemplatefile(blocks) : blocks;
     this.logUnwrapped(hcl);
     this.logUnwrapped(followComment(count));
-    if (!flags.spread && count !== 1) this.logUnwrapped(ONE_ZONE_COMMENT);
+    if (!spread && hasTarget !== false && count !== 1) this.logUnwrapped(ONE_ZONE_COMMENT);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     return { schemaVersion: 1, policy: name, hcl, ...rankBlocksJson(name, { count, hard, spread }), warnings };
   }

@@ -4,7 +4,8 @@ import type { NodeEndpoints } from "../ports.js";
 
 /** The zone of each node. A zone needs two nodes, because a lone best node attracts only one allocation of a group. */
 export const NODE_ZONES = ["zone-a", "zone-a", "zone-b", "zone-b"];
-const ZONES_RTT_MS = 30;
+/** Far enough to show in every listing, but not as far as regions, which a job should not be spread over. */
+const ZONES_RTT_MS = 5;
 /** A short `nomad-follow-after`. It also keeps jobs following a database that fails over again and again. */
 const FOLLOW_AFTER = "10s";
 

@@ -296,3 +296,8 @@ function toRecordUnit<T extends number | undefined>(value: T, unit: Unit): T {
       : Math.min(Number.MAX_SAFE_INTEGER, Math.round(value * UNITS_PER_DISPLAY_UNIT[unit]))
   ) as T;
 }
+
+/** Returns true if the policy names a place to be near, such as a database. `policy` is undefined for a WebAssembly module. */
+export function hasTarget(policy: Policy | undefined): boolean {
+  return policy !== undefined && policy.links.length > 0;
+}

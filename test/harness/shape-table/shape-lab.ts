@@ -45,7 +45,7 @@ export class ShapeLab extends InstallLab {
     await this.#moveDatabaseTo("a");
     await this.run(`hypercore policy put ${POLICY} --near orders`);
     await this.run("for id in $ID2 $ID3; do nomad node eligibility -disable $id; done");
-    const affinities = await this.run(`hypercore policy render ${POLICY}`);
+    const affinities = await this.run(`hypercore policy render ${POLICY} --no-spread`);
     for (const shape of this.shapes) {
       await this.#submit(shape, affinities, 0);
       // A client that starts dozens of tasks at once can miss its heartbeats.

@@ -9,6 +9,7 @@ import { problemText } from "../../../policy/wording.js";
 import { UsageError } from "../../command/failure.js";
 import { type PolicySummary, purposeText, type SteeringState } from "./summary-view.js";
 import { fetchStoredPolicy } from "./policy-source.js";
+import { oneSideAdvice } from "./rank-warnings.js";
 
 /** Each name is that of a stored or a shipped policy. Rejects with ApiError or ConsulError. */
 export async function readPolicySummaries(names: readonly string[], stored: StoredRecords): Promise<PolicySummary[]> {
@@ -19,9 +20,11 @@ export async function readPolicySummaries(names: readonly string[], stored: Stor
       const { bytes, signed } = await fetchStoredPolicy(name, stored);
       const isShipped = signed === undefined;
       const steering = steeringOf({ name, hash: isShipped ? undefined : policyHash(bytes) }, statuses);
-      const { targets = [], hasBothSides } =
-        statuses?.find(({ policy, hash }) => policy === name && hash === policyHash(bytes)) ?? {};
-      summaries.push({ name, isShipped, purpose: purposeOf(name, bytes), steering, targets, hasBothSides });
+      const status = statuses?.find(({ policy, hash }) => policy === name && hash === policyHash(bytes));
+      const opened = openPolicy(bytes, name);
+      const advice = opened.ok ? oneSideAdvice(opened.evaluator.policy, status) : undefined;
+      const targets = status?.targets ?? [];
+      summaries.push({ name, isShipped, purpose: purposeOf(name, bytes), steering, targets, advice });
     } catch (error) {
       // One damaged policy must not hide the others.
       if (!(error instanceof UsageError)) throw error;

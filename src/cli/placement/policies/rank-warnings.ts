@@ -1,6 +1,10 @@
 /** Words the warnings of `policy render`. */
 import type { RankStatus } from "../../../features/steering/ranks/rank-status.js";
-import type { Policy } from "../../../policy/file/policy.js";
+import { hasTarget, type Policy } from "../../../policy/file/policy.js";
+
+const ONE_SIDE_ADVICE =
+  "IBRL does not see healthy clients both inside and outside the target's zone, so the spread treats all healthy " +
+  "clients alike. If your cluster has only one site, render the blocks with --no-spread to prefer the nearest clients.";
 
 /** `status` is undefined if there is no placement leader, or if it does not rank by the policy. */
 export function rankStatusWarnings(name: string, status: RankStatus | undefined): readonly string[] {
@@ -16,37 +20,10 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
     : [`${notWritten} The placement leader says: ${status.problem}`];
 }
 
-export const SPREAD_NEEDS_SIDES =
-  "--spread works only if there are healthy clients both inside and outside the " + "zone of the policy's target.";
-
-export interface SpreadCheck {
-  /** True if the output gets the blocks of --spread. */
-  spread: boolean;
-  warnings: string[];
-}
-
-export function withoutSpread(reason: string): SpreadCheck {
-  return { spread: false, warnings: [`--spread was ignored, because ${reason}`] };
-}
-
-/** Without both sides, the blocks of --spread would prefer no node. A WebAssembly module has no target. */
-export function checkSpread(policy: Policy | undefined, status: RankStatus | undefined): SpreadCheck {
-  if (policy === undefined || policy.links.length === 0)
-    return withoutSpread(
-      "the policy has no target, such as a database. " + "To use several zones, add your own spread block to the job.",
-    );
-  if (status?.hasBothSides === true) return { spread: true, warnings: [] };
-  // The leader cannot tell before it has written the ranks.
-  if (status === undefined || status.problem !== undefined || (status.pendingClients ?? 0) > 0)
-    return { spread: true, warnings: [SPREAD_NEEDS_SIDES] };
-  if (status.hasBothSides === undefined) {
-    const update = "--spread also needs a placement leader that runs release 0.12 or later, so update the leader.";
-    return { spread: true, warnings: [`${SPREAD_NEEDS_SIDES} ${update}`] };
-  }
-  return withoutSpread(
-    "IBRL does not see healthy clients both inside and outside the target's zone. " +
-      "Run this command again once there are such clients.",
-  );
+/** Returns advice if the leader has written all ranks, and the spread has only one side to choose from. */
+export function oneSideAdvice(policy: Policy | undefined, status: RankStatus | undefined): string | undefined {
+  const isSettled = status?.problem === undefined && (status?.pendingClients ?? 0) === 0;
+  return hasTarget(policy) && isSettled && status?.hasBothSides === false ? ONE_SIDE_ADVICE : undefined;
 }
 
 /** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */

@@ -18,8 +18,8 @@ export interface PolicySummary {
   steering: SteeringState;
   /** The targets as the leader has located them. */
   targets?: readonly Target[];
-  /** True if the leader sees clients both inside and outside the target's zone. */
-  hasBothSides?: boolean | undefined;
+  /** The advice for a policy whose spread has only one side to choose from. */
+  advice?: string | undefined;
 }
 
 /** The list shows the policies in this order. */
@@ -64,13 +64,8 @@ export function policySummaryList(summaries: readonly PolicySummary[], { columns
 }
 
 /** Says what follows from storing the policy. */
-export function steeringText({
-  name,
-  steering,
-  hasBothSides,
-}: Pick<PolicySummary, "name" | "steering" | "hasBothSides">): string {
-  const spread = hasBothSides ? " Add --spread if the job must keep serving when the target's zone fails." : "";
-  const paste = `Paste the output of \`hypercore policy render ${name}\` into your job.${spread}`;
+export function steeringText({ name, steering, advice }: Pick<PolicySummary, "name" | "steering" | "advice">): string {
+  const paste = `Paste the output of \`hypercore policy render ${name}\` into your job.${advice ? ` ${advice}` : ""}`;
   switch (steering.state) {
     case "steers":
       return `Nomad shows the ranks. ${paste}`;

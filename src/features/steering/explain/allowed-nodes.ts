@@ -23,6 +23,8 @@ export interface GroupRanking {
   among: readonly NodeSelector[];
   /** `policy put --like` takes only a policy file of version 2. */
   isCopyable: boolean;
+  /** True if the policy has a target, or cannot be read. */
+  maySpread: boolean;
 }
 
 type GroupClients = Pick<GroupRanking, "group" | "clients"> & { job: Pick<RankedJob, "pool" | "datacenters"> };

@@ -16,13 +16,14 @@ const MAX_NAME_LENGTH = 64;
 
 /** Returns the command that prints the group's blocks for the policy `name`, with or without those of `--spread`. */
 export function renderCommand(
-  { group, policy }: GroupRanking,
+  { group, policy, maySpread }: GroupRanking,
   { name = policy, spread }: { name?: string; spread: boolean },
   context: FixContext,
 ): string {
   const isHard = group.requirements.some(({ constraint }) => policyOfAttribute(constraint?.attribute ?? "") === policy);
+  const spreadFlags = spread ? ["--spread"] : maySpread ? ["--no-spread"] : [];
   // A single allocation has weights of its own, and cannot be spread.
-  const shape = group.count === 1 ? ["--count", "1"] : spread ? ["--spread"] : [];
+  const shape = group.count === 1 ? ["--count", "1"] : spreadFlags;
   return commandLine(["policy", "render", name, ...shape, ...(isHard ? ["--hard"] : [])], context);
 }
 

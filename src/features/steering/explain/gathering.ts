@@ -46,8 +46,10 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
     sites?.isInOtherZone(nodeOf(other), nodeOf(first)) || (isGood(first.rank) && sideOf(other) !== sideOf(first));
   const good = context.allowed.filter(({ rank }) => isGood(rank));
   const zone = zoneOf(first, context);
+  // Measured sites can put the clients of one Nomad datacenter on two sides.
+  const isOnOneSide = new Set(used.flatMap((one) => sideOf(one) ?? [])).size < 2;
   const isInOneZone =
-    zone !== undefined && used.every((one) => zoneOf(one, context) === zone) && good.some(isElsewhere);
+    zone !== undefined && isOnOneSide && used.every((one) => zoneOf(one, context) === zone) && good.some(isElsewhere);
   const isOnOneClient = used.every((one) => one === first) && good.some((other) => other !== first);
   if (!isInOneZone && !isOnOneClient) return undefined;
   const place = isOnOneClient ? `on one client, ${nameOf(first, context)}` : `in one zone, ${zone}`;
@@ -108,8 +110,8 @@ export function idleSpreadNote(ranking: GroupRanking, context: GatheringContext)
       : "No healthy client that the group may use is known to be outside the target's zone.";
   const advice =
     ranking.group.blocks === "spread"
-      ? "The affinity and spread blocks that were rendered with --spread therefore treat all of these clients " +
-        "alike. Replace those blocks in the job file with the output of " +
+      ? "The job's affinity and spread blocks therefore treat all of these clients alike. " +
+        "Replace those blocks in the job file with the output of " +
         `\`${renderCommand(ranking, { spread: false }, context)}\`.`
       : "The job's spread therefore has no effect, and all allocations can end up in one zone.";
   const labels =

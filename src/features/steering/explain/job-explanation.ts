@@ -4,6 +4,7 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
 import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
+import { hasTarget } from "../../../policy/file/policy.js";
 import type { Target } from "../../placement/targets/target.js";
 import type { RenderedBlocks } from "../follow/sides.js";
 import type { StayReason } from "../moves/stay-reason.js";
@@ -140,7 +141,9 @@ export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplan
       const isByDatacenter = decision !== undefined && isRankedByDatacenter(decision);
       const file = decision?.applied.at(-1)?.evaluator.policy;
       const isCopyable = file?.version === 2;
-      return explainGroup({ job, group, policy, clients, isByDatacenter, among: amongOf(file), isCopyable }, inputs);
+      const maySpread = decision === undefined || hasTarget(file);
+      const among = amongOf(file);
+      return explainGroup({ job, group, policy, clients, isByDatacenter, among, isCopyable, maySpread }, inputs);
     }),
   );
   return { namespace: job.namespace, job: job.jobId, launchesJobs: job.isParent, groups };

@@ -183,7 +183,7 @@ function tooManyMissesText({
   return (
     `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next ` +
     "deployment. If the job cannot run outside the target's zone, exclude those nodes with a constraint, " +
-    "or use the output of `hypercore policy render` without --spread."
+    "or use the output of `hypercore policy render --no-spread`."
   );
 }
 

@@ -154,7 +154,7 @@ export function followComment(count: number | undefined): string {
 
 export const ONE_ZONE_COMMENT = [
   "# If the policy has a target, such as a database, the job will run in one zone,",
-  "# and fail with it. To use other zones too, render these blocks with --spread.",
+  "# and fail with it. To use other zones too, render the blocks with --spread.",
 ].join("\n");
 
 /** Terraform's `templatefile` would take Nomad's attributes for its own variables. */

@@ -21,10 +21,11 @@ import { PREFER_ZONE_TAG, RANK_BY_DATACENTER_TAG } from "../../../policy/file/po
 import { oneTargetText } from "../../placement/targets/one-target.js";
 import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
+import { clientsInFarSites } from "../sites/far-sites.js";
 import { findLossyBoundaries, nodesBehindLoss } from "../sites/lossy-zones.js";
 import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
 import { targetLatencyUs } from "../sites/target-latency.js";
-import { findTargetZone, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
+import { findTargetZone, locatedEnds, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
 
 /** The minimum of fewer round trips is too noisy to tell close zones apart. */
 const MIN_SAMPLES = 10;
@@ -45,7 +46,7 @@ export interface Standings {
   reasonForTie: string;
   /** If the policy lacks the zone rule (--prefer-zone), the nodes whose scores that rule would lower. */
   sparedOutsiders: ReadonlySet<string>;
-  /** The nodes that are known to be outside the target's zone. Undefined if the policy has no target. */
+  /** The nodes outside the target's zone, or else in a far site. Undefined if the policy has no target. */
   farNodes: ReadonlySet<string> | undefined;
   /** The nodes whose zone loses packets on the way to the target. */
   lossyNodes: ReadonlySet<string> | undefined;
@@ -135,17 +136,20 @@ export async function decideForRanks(
   const targets = policy.links.map(({ target }) => targetEnds(target, context));
   const names = decision.table.candidates.map(({ node }) => node);
   const targetZone = findTargetZone(targets, names, sites);
+  const ranked = new Set(names);
+  const clients = nodes.flatMap(({ name, state }) => (ranked.has(name) && state?.record.nomadNodeId ? name : []));
+  const farNodes = clients.some((name) => targetZone.outsiders.has(name))
+    ? targetZone.outsiders
+    : new Set([...targetZone.outsiders, ...clientsInFarSites(locatedEnds(targets, sites), clients, sites)]);
   // A target that only a rule names gives the nodes their sides, but leaves their scores alone.
-  const ofTarget = { farNodes: targetZone.outsiders, lossyNodes: lossyNodesOf(targets, sites) };
+  const ofTarget = { farNodes, lossyNodes: lossyNodesOf(targets, sites) };
   return Object.assign(decision, ofTarget, policy.scoring.weights.link > 0 && { targetZone });
 }
 
 /** A target whose place is in doubt could be inside the lossy zone. */
 function lossyNodesOf(targets: readonly TargetEnds[], sites: Sites): Set<string> {
-  const ends = targets.map(({ hosts, standIns, isZoneUncertain }) =>
-    isZoneUncertain ? [] : [...hosts, ...standIns].filter((end) => sites.of(end) !== undefined),
-  );
-  if (ends.some(({ length }) => length === 0)) return new Set();
+  const ends = locatedEnds(targets, sites);
+  if (ends.length < targets.length) return new Set();
   return nodesBehindLoss(sites.lossyBoundaries, ends.flat(), (node) => sites.of(node)?.zone);
 }
 

@@ -21,7 +21,7 @@ export function otherRegionWarning(decision: Decision, nodes: ReadonlySet<string
   const [are, them] = remote.length === 1 ? ["is", "it"] : ["are up to", "them"];
   return (
     `${names} ${are} ${distance} from the policy's target, probably in another region, ` +
-    "and a job that uses `policy render --spread` can get allocations in that region. " +
-    `To leave ${them} out, use a constraint or \`datacenters\` in the job.`
+    "and the job's spread can send allocations there. " +
+    `To leave ${them} out, use a constraint or \`datacenters\` in the job, or render its blocks with --no-spread.`
   );
 }

@@ -24,11 +24,16 @@ export interface TargetZone {
   needsLabels: boolean;
 }
 
-export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly string[], sites: Sites): TargetZone {
-  const located = targets
+/** Returns the measured hosts and stand-ins of each target whose place is certain. */
+export function locatedEnds(targets: readonly TargetEnds[], sites: Sites): string[][] {
+  return targets
     .filter(({ isZoneUncertain }) => !isZoneUncertain)
     .map(({ hosts, standIns }) => [...hosts, ...standIns].filter((end) => sites.of(end) !== undefined))
     .filter((ends) => ends.length > 0);
+}
+
+export function findTargetZone(targets: readonly TargetEnds[], nodes: readonly string[], sites: Sites): TargetZone {
+  const located = locatedEnds(targets, sites);
   const isOutside = (node: string) => located.some((ends) => ends.every((end) => sites.isInOtherZone(node, end)));
   const outsiders = new Set(nodes.filter(isOutside));
   const countZones = (names: readonly string[]) => new Set(names.flatMap((name) => sites.of(name)?.zone ?? [])).size;

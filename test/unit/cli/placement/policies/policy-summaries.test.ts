@@ -1,5 +1,7 @@
+import { readFileSync } from "node:fs";
 import { readPolicySummaries } from "../../../../../src/cli/placement/policies/policy-summaries.js";
 import { policySummaryList, steeringText } from "../../../../../src/cli/placement/policies/summary-view.js";
+import { shippedPolicies } from "../../../../../src/features/placement/packaged-files.js";
 import { storePolicy } from "../../../../../src/features/placement/policies/policy-requests.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { policyHash } from "../../../../../src/policy/stored-policy.js";
@@ -36,13 +38,15 @@ describe("readPolicySummaries", () => {
     expect(await readPolicySummaries(["cheap"], await clusterWith(ranks))).toMatchObject([{ steering: { state } }]);
   });
 
-  test.each([true, false, undefined])(
-    "names --spread only if the leader sees both sides (%s)",
-    async (hasBothSides) => {
-      const summaries = await readPolicySummaries(["cheap"], await clusterWith([{ ...current, hasBothSides }]));
-      expect(summaries.map(steeringText).join().includes("Add --spread")).toBe(hasBothSides === true);
-    },
-  );
+  test.each([
+    ["near-db", false, true],
+    ["near-db", true, false],
+    ["cost-optimized", false, false],
+  ])("for %s, with hasBothSides %s, suggests --no-spread: %s", async (policy, hasBothSides, suggests) => {
+    const hash = policyHash(readFileSync(shippedPolicies().get(policy) ?? ""));
+    const summaries = await readPolicySummaries([policy], await clusterWith([{ policy, hash, hasBothSides }]));
+    expect(summaries.map(steeringText).join().includes("--no-spread")).toBe(suggests);
+  });
 
   test("lists the steering policies first, and matches no shipped policy with a pattern", async () => {
     const summaries = await readPolicySummaries(["balanced", "cheap"], await clusterWith([{ policy: "*" }, current]));

@@ -1,6 +1,6 @@
 import {
   rankStatusWarnings,
-  checkSpread,
+  oneSideAdvice,
   unsharedRuleWarnings,
 } from "../../../../../src/cli/placement/policies/rank-warnings.js";
 import { parseRankStatus } from "../../../../../src/features/steering/ranks/rank-status.js";
@@ -19,22 +19,20 @@ describe("rankStatusWarnings", () => {
   });
 });
 
-describe("checkSpread", () => {
+describe("oneSideAdvice", () => {
   const near = { rules: { links: [{ service: "pg" }] }, scoring: { link_weight: 1 } };
 
   test.each([
-    [near, { hasBothSides: true }, true, /^$/],
-    [near, { hasBothSides: false }, false, /--spread was ignored, because.*both inside and outside/],
-    [near, { hasBothSides: false, problem: "no token" }, true, /--spread works only if there are healthy clients/],
-    [near, { hasBothSides: false, pendingClients: 2 }, true, /--spread works only if there are healthy clients/],
-    [near, {}, true, /--spread works only if there are healthy clients.*release 0\.12 or later, so update the leader/],
-    [near, { policy: "other" }, true, /--spread works only if there are healthy clients.*target\.$/],
-    [{ scoring: { price_weight: 1 } }, { policy: "other" }, false, /--spread was ignored, because.*no target/],
-  ])("judges the policy %j with the status %j", (fields, reported, spread, expected) => {
+    [near, { hasBothSides: false }, true],
+    [near, { hasBothSides: true }, false],
+    [near, { hasBothSides: false, problem: "no token" }, false],
+    [near, { hasBothSides: false, pendingClients: 2 }, false],
+    [near, { policy: "other" }, false],
+    [{ scoring: { price_weight: 1 } }, { hasBothSides: false }, false],
+  ])("for the policy %j with the status %j, suggests --no-spread: %s", (fields, reported, suggests) => {
     const { policy } = evaluator({ version: 2, name: "own", ...fields });
     const status = parseRankStatus(Buffer.from(JSON.stringify({ ranks: [{ policy: "own", ...reported }] })), "own");
-    const check = checkSpread(policy, status);
-    expect([check.spread, check.warnings.join()]).toEqual([spread, expect.stringMatching(expected)]);
+    expect(oneSideAdvice(policy, status)).toEqual(suggests ? expect.stringContaining("--no-spread") : undefined);
   });
 });
 

@@ -7,11 +7,11 @@ const unindented = (text: string) => text.replace(/^ +/gm, "");
 
 describe("rankBlocks", () => {
   test.each([
-    ["nomad/cheapest.nomad.hcl", "cost-optimized"],
-    ["nomad/near-database.nomad.hcl", "near-pg"],
-  ])("gives the blocks that %s shows", (path, policy) => {
+    ["nomad/cheapest.nomad.hcl", "cost-optimized", false],
+    ["nomad/near-database.nomad.hcl", "near-pg", true],
+  ])("gives the blocks that %s shows", (path, policy, spread) => {
     const text = readFileSync(join(projectRoot(), path), "utf8");
-    expect(unindented(text)).toContain(unindented(rankBlocks(policy)));
+    expect(unindented(text)).toContain(unindented(rankBlocks(policy, { spread })));
   });
 
   test.each([undefined, 2, 12])("gives the same three blocks with the spread for a count of %s", (count) => {

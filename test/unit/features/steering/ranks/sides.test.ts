@@ -72,6 +72,24 @@ describe("a client's side", () => {
     expect(await ranksAndSidesAfterMs(0)).toBe("1113 nnnn");
   });
 
+  const [HERE, THERE, SLOW] = [{ zone: "a" }, { zone: "b" }, { zone: "slow" }];
+  test.each([
+    ["two unlabelled rooms", [HERE, HERE, THERE, THERE], "nnff"],
+    ["two rooms and a lone slow client", [HERE, HERE, THERE, THERE, SLOW], "nnffn"],
+    ["one room and a lone slow client", [HERE, HERE, HERE, HERE, HERE, SLOW], "nnnnnn"],
+    ["two rooms beside a labelled zone", [A, A, { ...B, label: "a" }, { ...B, label: "a" }, C], "nnnnf"],
+  ])("comes from measured sites only if no other zone is known: %s", async (_, hosts, sides) => {
+    expect((await ranked(hosts)).cluster.sides(NEAR)).toBe(sides);
+  });
+
+  test("is near for a room that only busy CPUs set apart", async () => {
+    const { cluster } = await ranked([HERE, HERE, THERE, THERE], (a, b) => ({
+      minUs: 200,
+      p50Us: a.zone === b.zone ? 300 : 4_000,
+    }));
+    expect(cluster.sides(NEAR)).toBe("nnnn");
+  });
+
   test("is held although the rank stays, also by a new leader", async () => {
     const { cluster, ranksAndSidesAfterMs } = await ranked([A, A, B, B], CLOSE);
     cluster.change(1, B);

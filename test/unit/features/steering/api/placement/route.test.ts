@@ -134,7 +134,7 @@ describe("PlacementReader", () => {
 
   test.each([
     { hosts: [3, 3, 1, 2], far: [1, 2], says: "node-3 runs 2 of the group's 4 allocations" },
-    { hosts: [3, 4, 1], far: [], says: "with the output of `hypercore policy render near-db`" },
+    { hosts: [3, 4, 1], far: [], says: "with the output of `hypercore policy render near-db --no-spread`" },
   ])("advises a group with the spread: $says", async ({ hosts, far, says }) => {
     const { picture } = await setUp({ jobs: [{ id: "api", hosts, group: SPREAD }], far }).read();
     expect(picture?.advice).toContainEqual({ labels: ["api"], reason: expect.stringContaining(says) as string });
