@@ -16,7 +16,7 @@ const files = execFileSync("git", ["ls-files", "--cached", "--others", "--exclud
   .split("\n")
   .filter(
     (file) =>
-      /\.(md|ts|m?js|json|hcl|tpl|proto|service|txt|c|rego|yml)$|Dockerfile$/.test(file) &&
+      /\.(md|ts|m?js|json|hcl|tpl|proto|service|txt|c|rego|yml)$/.test(file) &&
       file !== "package-lock.json" &&
       existsSync(join(root, file)),
   );

@@ -318,7 +318,7 @@ export const LONG_SUITES = [
   },
   {
     name: "deployed",
-    purpose: 'Tests the packages, the Docker image, Docker jobs, the systemd unit and the check "Network".',
+    purpose: 'Tests the packages, Docker jobs, the systemd unit and the check "Network".',
     needs: ["root", "Go", "docker.io", "debootstrap", "systemd-container"],
     minutes: 30,
     gate: true,
@@ -436,11 +436,11 @@ export const LONG_SUITES = [
   {
     name: "other-installs",
     purpose:
-      "Updates an install of release 0.8 and changes its CA, takes over the job file of release 0.7, and installs " +
-      "without ACLs and on Nomad 1.6.3. A pipeline then meets proxies, a runner without npm and a forgotten volume.",
+      "Updates installs of releases 0.8 and 0.10, changes a CA, installs without ACLs and on Nomad 1.6.3, and reboots " +
+      "clients. A pipeline then meets proxies, a runner without npm and a forgotten volume.",
     needs: ["root", "micromamba", "nginx", "tinyproxy-bin"],
     minutes: 35,
-    tests: long("install-again", "install-elsewhere", "install-pipeline"),
+    tests: long("install-again", "install-elsewhere", "install-pipeline", "reboot"),
   },
   {
     name: "replaced-clients",
@@ -498,23 +498,6 @@ export const LONG_SUITES = [
     needs: ["root", "micromamba"],
     minutes: 45,
     tests: long("recovery"),
-  },
-  {
-    name: "job-file",
-    purpose:
-      "Follows the page of `nomad/sidecar.nomad.hcl` on Nomad 1.11.3 with ACLs and TLS, and without ACLs through " +
-      "reboots and a failed deployment.",
-    needs: ["root", "micromamba"],
-    minutes: 25,
-    tests: long("job-file", "reboot", "failed-deployment"),
-  },
-  {
-    name: "job",
-    purpose: "Runs the commands of the Nomad job's page on Nomad 1.6.3 and 1.11.3, without and with ACLs.",
-    needs: ["root", "micromamba"],
-    minutes: 25,
-    alone: true,
-    tests: long("nomad-job"),
   },
   {
     name: "local-zones",

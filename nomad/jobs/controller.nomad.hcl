@@ -27,12 +27,6 @@ variable "items" {
   default     = {}
 }
 
-variable "secrets" {
-  description = "Only for variable files of release 0.8: items of the Nomad variable nomad/jobs/hypercore-ibrl-controller/controller."
-  type        = list(string)
-  default     = []
-}
-
 variable "controllers" {
   description = "Number of controllers. One of them ranks the clients and moves allocations, and the other waits."
   type        = number
@@ -45,15 +39,12 @@ variable "volume_flags" {
 
 locals {
   is_uploaded = length(compact([for tarball in var.tarballs : tarball.url if tarball.url != null])) == 0
-  variable    = "nomad/jobs/hypercore-ibrl-controller/controller"
+  variable    = "nomad/jobs/hypercore-ibrl-controller/controller/main"
 
   # Each value is a template that reads one item. Nomad itself writes secrets/consul_token and secrets/nomad_token, so
   # the Consul token's file has another name, and the Nomad token has no file.
-  secrets = merge(
-    { for item in var.secrets : item => "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" },
-    { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
-    "{{ with nomadVar \"${local.variable}/main\" }}{{ .${item} }}{{ end }}" },
-  )
+  secrets = { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
+  "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" }
 
   # A task inherits the environment of Nomad's agent. An empty value hides each of these variables.
   inherited = { for name in [

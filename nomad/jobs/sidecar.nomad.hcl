@@ -32,12 +32,6 @@ variable "items" {
   default     = {}
 }
 
-variable "secrets" {
-  description = "Only for variable files of release 0.8: items of the Nomad variable nomad/jobs/hypercore-ibrl/sidecar."
-  type        = list(string)
-  default     = []
-}
-
 variable "state" {
   description = "Where a node's key is stored: volume (the host volume hypercore-ibrl-state) or sticky (the allocation's disk)."
   type        = string
@@ -74,18 +68,15 @@ locals {
   is_uploaded = length(compact([for tarball in var.tarballs : tarball.url if tarball.url != null])) == 0
   state_dir   = var.state == "sticky" ? "/alloc/data/ibrl" : "/var/lib/hypercore-ibrl"
   volumes     = merge(var.state == "sticky" ? {} : { state = local.state_dir }, local.is_uploaded ? { program = "/program" } : {})
-  variable    = "nomad/jobs/hypercore-ibrl/sidecar"
+  variable    = "nomad/jobs/hypercore-ibrl/sidecar/sidecar"
 
   # A sticky disk carries local/ into the next allocation, where the task could not delete the previous release's files.
   program_dir = var.state == "sticky" ? "tmp" : "local"
 
   # Each value is a template that reads one item. Nomad itself writes secrets/consul_token and secrets/nomad_token, so
   # the Consul token's file has another name, and the Nomad token has no file.
-  secrets = merge(
-    { for item in var.secrets : item => "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" },
-    { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
-    "{{ with nomadVar \"${local.variable}/sidecar\" }}{{ .${item} }}{{ end }}" },
-  )
+  secrets = { for name, item in var.items : (name == "consul_token" ? "ibrl_consul_token" : name) =>
+  "{{ with nomadVar \"${local.variable}\" }}{{ .${item} }}{{ end }}" }
 
   # A task inherits the environment of Nomad's agent. An empty value hides each of these variables.
   inherited = { for name in [

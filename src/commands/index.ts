@@ -68,7 +68,6 @@ import TrustUnpin from "./trust/unpin.js";
 import Ui from "./ui.js";
 import Uninstall from "./uninstall.js";
 import VolumeCreate from "./volume/create.js";
-import VolumeDelete from "./volume/delete.js";
 
 export const COMMANDS: Record<string, Command.Class> = {
   ...helpCommands,
@@ -135,5 +134,4 @@ export const COMMANDS: Record<string, Command.Class> = {
   ui: Ui,
   uninstall: Uninstall,
   "volume:create": VolumeCreate,
-  "volume:delete": VolumeDelete,
 };

@@ -8,7 +8,7 @@ export default class Uninstall extends PlainCommand {
     "The command shows what it will delete, and asks for confirmation. " +
     "It stops both jobs, removes the ranks, and deletes the install's " +
     "tokens, ACL policies and Nomad variables. " +
-    "For anything that you created manually, it prints the commands to delete it. " +
+    "For tokens and ACL policies that you created manually, it prints the commands to delete them. " +
     "It needs the same variables and tokens as `hypercore install`.";
   static override examples = this.examplesWith("", "--purge");
   static override flags = {

@@ -30,7 +30,7 @@ const PAGES_BY_CLUSTER = {
  * ranks no stored policy, which --among needs.
  */
 const SKIPPED_COMMAND =
-  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore (volume|install)|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
+  /^(#|npm|mycli|sudo|tar|cd|\.\/hypercore|docker|nomad|hypercore install|consul|token=|export IBRL_API_TOKEN_FILE)|\$\(ssh | --among /;
 const START_TIMEOUT_MS = 600_000; // Consul and Nomad may have to be built first.
 /** This command runs until Ctrl-C, so the test runs it in the background. */
 const LOSSY_COMMAND = /dev --lossy (\S+)/;

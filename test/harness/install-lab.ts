@@ -1,10 +1,9 @@
 /** Runs `hypercore install` and `uninstall` in the shell of a Journey, and reads what they have left in both agents. */
-import { rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { eventually } from "./cluster.js";
 import { printedCommands } from "./how-to-pages.js";
-import { fromJobPage, Journey, WAIT } from "./journey.js";
+import { Journey, WAIT } from "./journey.js";
 import { ranksOf } from "./readers.js";
 
 export const fromInstallPage = (text: string) => printedCommands("install-as-nomad-job.md", text);
@@ -25,25 +24,6 @@ export class InstallLab extends Journey {
       `timeout 300 grep -q "${text}" < <(tail -F -n +1 --pid $! interrupted.log)`,
       "kill -KILL %1; rm interrupted.log",
     );
-  }
-
-  /** Runs the job file of a built release by the manual, with ACLs and two placers. `commands` run just before the job. */
-  async runJobFileOf(release: string, ...commands: string[]): Promise<void> {
-    this.publish(await packTarball(release));
-    rmSync(join(this.folder.path, "nomad"));
-    symlinkSync(join(release, "nomad"), join(this.folder.path, "nomad"));
-    const withoutRun = (commands: string[]) => commands.filter((command) => !command.startsWith("nomad job run"));
-    await this.run(
-      ...[
-        fromJobPage("--new-key"),
-        fromJobPage("--role shared"),
-        fromJobPage("--role placer"),
-        fromJobPage("placer_settings"),
-      ].flatMap(withoutRun),
-      ...commands,
-      "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
-    );
-    await this.keysWith("placer", 2);
   }
 
   /** Returns the message of a command that must exit with 1, on one line. */

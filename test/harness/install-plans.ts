@@ -7,7 +7,6 @@ import { applyRequest, defaultChoices, type InstallRequest } from "../../src/cli
 import { jobFilesOf } from "../../src/cli/install/plan/job-files.js";
 import { planInstall } from "../../src/cli/install/plan/plan.js";
 import { refusalsOf } from "../../src/cli/install/plan/refusals.js";
-import { readTakeover } from "../../src/cli/install/plan/takeover.js";
 import type { Survey } from "../../src/cli/install/survey.js";
 import { type PlanDetails, planText } from "../../src/cli/install/views/plan.js";
 
@@ -108,13 +107,12 @@ export function planned(
   const survey = surveyOf(facts);
   const { ports = { grpc: undefined, http: undefined, probe: undefined }, exclude, mayDowngrade, ...choices } = flags;
   const request = { settings: new Map(Object.entries(set)), release, ports, exclude, mayDowngrade, choices };
-  const takeover = survey.ownsSidecarJob ? undefined : survey.sidecarJob && readTakeover(survey.sidecarJob, survey);
   const configuration = applyRequest(
-    takeover ?? { choices: survey.record?.choices ?? defaultChoices(survey), files: installedFiles(survey) },
+    { choices: survey.record?.choices ?? defaultChoices(survey), files: installedFiles(survey) },
     request,
     survey,
   );
-  const plan = planInstall({ ...configuration, survey, takeover, installId: "0123abcd", consulCa, release });
+  const plan = planInstall({ ...configuration, survey, installId: "0123abcd", consulCa, release });
   const details = {
     differs: { sidecar: true, controller: true },
     isNewProgram: false,

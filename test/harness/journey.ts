@@ -4,14 +4,11 @@ import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import { builtProject } from "./built-cli.js";
 import { eventually } from "./cluster.js";
-import { printedCommands } from "./how-to-pages.js";
 import { FOLDER_PREFIX, JobLab } from "./job-lab.js";
 
 export const WAIT = { timeoutMs: 300_000, everyMs: 1_000 };
 /** Each node is cheaper than the one before it. */
 const PRICES = ["0.09", "0.05", "0.01"];
-
-export const fromJobPage = (text: string) => printedCommands("run-the-job-file.md", text);
 
 export class Journey extends JobLab {
   /** Starts all agents, and sets $ID1, $ID2 and so on to the clients' IDs. */
@@ -23,8 +20,6 @@ export class Journey extends JobLab {
     const { nodes, spareClients } = this.layout;
     if (spareClients === undefined) await this.startNomad(nodes - 1);
     await this.awaitClients(nodes - (spareClients ?? 0));
-    // This only shortens each update.
-    this.env["NOMAD_VAR_stagger"] = "2s";
   }
 
   async awaitClients(length: number): Promise<void> {
@@ -42,14 +37,6 @@ export class Journey extends JobLab {
       expect(beacons).toHaveLength(count);
       return beacons.map(({ key }) => key);
     }, WAIT);
-  }
-
-  /** Makes the first two nodes placers, and expects every node to keep its key. */
-  async turnOnPlacement(): Promise<void> {
-    const keys = await this.keysWith("exec", this.cluster.nodes.length);
-    await this.run(...fromJobPage("placer_settings"));
-    expect(await this.keysWith("placer", 2)).toEqual(keys.slice(0, 2));
-    expect(await this.keysWith("exec", keys.length)).toEqual(keys);
   }
 
   /** Kills these nodes, starts them when Nomad has marked them down, and waits until each has a new sidecar that is ready. */

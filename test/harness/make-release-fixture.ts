@@ -57,8 +57,7 @@ class Capture {
 
   async start(): Promise<void> {
     const nomad = await this.#startNomad(0);
-    const database = JSON.stringify({ Name: "db", Port: 5432 });
-    await this.#node(1).consul.request("/v1/agent/service/register", { method: "PUT", body: database });
+    await this.#registerDatabase(1);
     for (const [index, sidecar] of this.#sidecars.entries()) {
       writeKey(sidecar.stateFolder, "identity.pem", index + 1);
       await sidecar.start();
@@ -100,10 +99,27 @@ class Capture {
     // These clients start only now, so that the workload runs on node-1.
     for (const index of [1, 2]) await this.#startNomad(index);
     await this.#command("silence", "add", "node-2", "--kind=slow", "--up-to=200ms", "--for=2d", "--reason=new cable");
-    if (this.#isAtLeast(10)) await this.#command("policy", "put", "by-db", "--near=db");
+    if (this.#isAtLeast(10)) await this.#command("policy", "put", "by-db", "--near=primary.db");
+    if (this.#isAtLeast(13)) await this.#failOverDatabase();
     await this.#waitForKey(/incidents\/dc1\/list\//);
     await this.#waitForKey(/placement\/dc1\/eligibility/, 180_000);
     if (this.#isAtLeast(10)) await this.#command("cluster", "pause", "--for=1h");
+  }
+
+  /** Moves the primary from node-2 to node-1, and waits until the placement leader has stored that move. */
+  async #failOverDatabase(): Promise<void> {
+    await this.#waitForKey(/target-history/);
+    await this.#node(1).consul.request("/v1/agent/service/deregister/db", { method: "PUT" });
+    await this.#registerDatabase(0);
+    await eventually(async () => {
+      const history = await this.#node(0).consul.getJson("/v1/kv/ibrl/v1/placement/dc1/target-history?raw");
+      return JSON.stringify(history).includes("node-1");
+    }, WITHIN);
+  }
+
+  async #registerDatabase(index: number): Promise<void> {
+    const body = JSON.stringify({ Name: "db", Port: 5432, Tags: ["primary"] });
+    await this.#node(index).consul.request("/v1/agent/service/register", { method: "PUT", body });
   }
 
   /** Saves KV while the sidecars hold their locks, and the state directory after they have written it at their stop. */

@@ -6,8 +6,9 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
 import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
+import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
-import { fromJobPage, Journey, WAIT } from "../harness/journey.js";
+import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { Patroni, whyNoPatroni } from "../harness/patroni.js";
@@ -21,33 +22,23 @@ const fromPage = (text: string) => printedCommands("run-near-a-database.md", tex
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoPatroni ?? missing("/usr/bin/python3", "jq", "curl", "cc");
 const { step } = scenario(whyNot, TIMEOUT_MS);
-let lab: Journey;
+let lab: InstallLab;
 let patroni: Patroni;
 let sidecarsBefore: string[];
 
 beforeAll(async () => {
-  lab = new Journey(await newerNomad(), true, { nodes: 5, servers: 1, rules: SHIPPED_RULES, zones: ZONES });
+  lab = new InstallLab(await newerNomad(), true, { nodes: 5, servers: 1, rules: SHIPPED_RULES, zones: ZONES });
   patroni = new Patroni(lab);
   await lab.start();
   await delayBetweenZones();
-  const withoutRun = (commands: string[]) => commands.filter((command) => !command.startsWith("nomad job run"));
-  await lab.run(
-    ...printedCommands("secure-consul.md", "ca/roots"),
-    ...[
-      fromJobPage("--new-key"),
-      fromJobPage("--role shared"),
-      fromJobPage("--role placer"),
-      fromJobPage("placer_settings"),
-    ].flatMap(withoutRun),
-    `sed -i 's/"cost-optimized"/"near-*", IBRL_NOMAD_FOLLOW_AFTER = "10s"/' ibrl.vars.hcl`,
-    `sed -i 's/IBRL_BEACON_PRICE /IBRL_BEACON_PRICE_TO = "same-zone=0,other-zone=0.01", &/' ibrl.vars.hcl`,
-    "nomad job run -detach -var-file=ibrl.vars.hcl nomad/sidecar.nomad.hcl",
-    "printf 'cacert ca.pem\\ncert client.pem\\nkey client-key.pem\\n' > .curlrc",
+  await lab.install(
+    `${CERTIFICATE_FLAGS} --url $URL --beacon-price 0.02 --beacon-price-to same-zone=0,other-zone=0.01 ` +
+      "--set nomad-follow-after=10s",
   );
+  await lab.run("printf 'cacert ca.pem\\ncert client.pem\\nkey client-key.pem\\n' > .curlrc");
   for (const index of [0, 2]) await patroni.add(index);
   await lab.keysWith("exec", ZONES.length);
-  await lab.keysWith("placer", 2);
-  sidecarsBefore = await sidecarIds();
+  sidecarsBefore = await lab.sidecarIds();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await patroni?.end();
@@ -66,8 +57,6 @@ async function delayBetweenZones(): Promise<void> {
   }
 }
 
-const sidecarIds = async () =>
-  (await lab.running("")).filter(({ JobID }) => JobID === "hypercore-ibrl").map(({ ID }) => ID);
 const zoneOf = ({ NodeName }: Allocation) => ZONES[Number(NodeName.at(-1)) - 1]?.at(-1);
 
 async function shownRanks(policy: string): Promise<string> {
@@ -110,13 +99,13 @@ async function healthyCopies(): Promise<string> {
 }
 
 step("without the ACL rule the command names it, and with it Nomad prefers the primary's zone", async () => {
-  expect(await failureOf(...fromPage("put near-pg"))).toMatch(/is stored, but .*service:read/);
-  const [createPolicy = "false"] = fromJobPage("--role placer");
-  const withServices = createPolicy.replace(
-    /\|\s+consul acl policy create/,
-    "| cat - <(hypercore acl render --role services) | consul acl policy update",
+  await lab.run(
+    "name=$(consul acl policy list -format json | jq -r '.[].Name | select(test(\"^hypercore-ibrl-.*-controller$\"))')",
+    `hypercore acl render --role controller | sed 's/service_prefix ""/service "ibrl-beacon"/' |`,
+    "consul acl policy update -name $name -rules -",
   );
-  await lab.run(withServices);
+  expect(await failureOf(...fromPage("put near-pg"))).toMatch(/is stored, but .*service:read/);
+  await lab.install();
   expect(await lab.run(...fromPage("put near-pg"))).toContain("Nomad shows the ranks");
   expect(await shownRanks("near-pg")).toMatch(ranksByHost(1, 1, [2, 3, 4], [2, 3, 4], [2, 3, 4]));
 });
@@ -138,7 +127,7 @@ step("a managed database and a Nomad service are added without touching the side
   await Promise.all([lab.run(...fromPage("catalog/register")), lab.run(...fromPage("--provider nomad"))]);
   expect(await shownRanks("near-orders")).toMatch(ranksByHost([2, 3, 4], [2, 3, 4], 1, 1, [2, 3, 4]));
   expect(await shownRanks("near-cache")).toMatch(ranksByHost([2, 3, 4], [2, 3, 4], [2, 3, 4], [2, 3, 4], 1));
-  expect(await sidecarIds()).toEqual(sidecarsBefore);
+  expect(await lab.sidecarIds()).toEqual(sidecarsBefore);
 });
 
 step("a policy in use is neither replaced nor removed, and an unused one goes with its keys", async () => {
@@ -149,8 +138,8 @@ step("a policy in use is neither replaced nor removed, and an unused one goes wi
 });
 
 step("the manual's commands change one node's price", async () => {
-  await lab.run("ID=$ID4", ...fromJobPage("ibrl_price="));
+  await lab.run("ID=$ID4", `ALLOC=${sidecarsBefore[3]}`, ...printedCommands("price-traffic.md", "ibrl_price="));
   const price = `curl -fsS http://127.0.0.1:8001/list | jq -c '[.response.states[].beacon.price_per_gb | numbers]'`;
   await eventually(async () => expect(await lab.run(price)).toBe("[0.09,0.05,0.01,0.04,0.02]\n"), WAIT);
-  expect((await sidecarIds()).filter((id) => !sidecarsBefore.includes(id))).toHaveLength(1);
+  expect((await lab.sidecarIds()).filter((id) => !sidecarsBefore.includes(id))).toHaveLength(1);
 });

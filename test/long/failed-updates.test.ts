@@ -3,9 +3,11 @@ import { join } from "node:path";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { createProgress } from "../../src/dev/progress.js";
 import { builtProject } from "../harness/built-cli.js";
-import { SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
+import { printedCommands } from "../harness/how-to-pages.js";
 import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
@@ -96,4 +98,14 @@ step("if Nomad reverts the sidecars itself, the command reverts the rest", async
   // The clients do not allow the meter's capability, so Nomad cannot start the task.
   await expectReverted("--traffic-meter nft --nomad-policies low-latency", 2);
   await expectNoChangeBy("hypercore");
+});
+
+step("the plan warns of the failed deployment, until an update and the manual's command have removed it", async () => {
+  const warning = /deployment\s+of\s+hypercore-ibrl\s+has\s+failed/;
+  expect(await lab.install("--set capability=repaired")).toMatch(warning);
+  expect(await lab.keysWith("repaired", 3)).toEqual(keys);
+  await lab.run(...printedCommands("troubleshoot.md", "system gc"));
+  await eventually(async () => {
+    expect(await lab.run("hypercore install --dry-run --set capability=next")).not.toMatch(warning);
+  }, WAIT);
 });

@@ -5,9 +5,11 @@
 import { createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { varFile } from "../../src/agents/nomad/admin/var-file.js";
 import type { proofVerifyDocument } from "../../src/cli/proofs/proofs.js";
 import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import { execChroot, nodeJsLibraries } from "../../src/dev/agents/exec-chroot.js";
+import { SIDECAR_JOB_FILE } from "../../src/dev/agents/job-node.js";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
 import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
@@ -175,21 +177,39 @@ async function startAgents(docker: DockerEngine): Promise<void> {
 /** Runs the sidecar's job, and waits until /readyz has these uplinks. */
 async function deploySidecar(trafficUplinks: string[], settings = {}): Promise<void> {
   const variables = {
+    install: { id: "bills" },
+    clients: {
+      namespace: "default",
+      node_pool: "default",
+      datacenters: ["*"],
+      consul_datacenter: "dc1",
+      excluded: [],
+      priority: 10,
+    },
+    tarballs: {
+      [process.arch === "x64" ? "amd64" : process.arch]: {
+        url: "http://127.0.0.1:8099/ibrl.tar.gz",
+        sha256: tarballSha256,
+      },
+    },
+    settings: {
+      IBRL_GRPC_BIND_ADDR: "127.0.0.1:8000",
+      IBRL_TRAFFIC_METER: "nft",
+      IBRL_USAGE_PERIOD: "20s",
+      IBRL_PROOF_INTERVAL: "5s",
+      ...settings,
+    },
     state: "sticky",
-    tarball_url: "http://127.0.0.1:8099/ibrl.tar.gz",
-    tarball_sha256: tarballSha256,
-    count_traffic: true,
-    settings: JSON.stringify({ IBRL_USAGE_PERIOD: "20s", IBRL_PROOF_INTERVAL: "5s", ...settings }),
+    ports: { grpc: 8000, http: 8001, probe: 8862 },
+    check: { address: "127.0.0.1", port: "http" },
+    stagger: "30s",
   };
-  const flags = Object.entries(variables).map(([name, value]) => `-var=${name}=${value}`);
   // On a busy machine, the shipped CPU share is too small for the commands that run in the allocation.
-  const job = readFileSync(join(builtProject(), "nomad/sidecar.nomad.hcl"), "utf8").replace(
-    /cpu = 100$/m,
-    "cpu = 1500",
-  );
-  const file = join(lab.folder.path, "sidecar.nomad.hcl");
+  const job = readFileSync(join(builtProject(), SIDECAR_JOB_FILE), "utf8").replace(/cpu += 100$/m, "cpu = 1500");
+  const [file, variablesFile] = [join(lab.folder.path, "sidecar.nomad.hcl"), join(lab.folder.path, "sidecar.vars.hcl")];
   writeFileSync(file, job);
-  await nomad("job", "run", "-detach", ...flags, file);
+  writeFileSync(variablesFile, varFile(variables));
+  await nomad("job", "run", "-detach", `-var-file=${variablesFile}`, file);
   await eventually(async () => {
     const allocations = JSON.parse(await nomad("job", "allocs", "-json", "hypercore-ibrl")) as Allocation[];
     const running = allocations.find(({ ClientStatus }) => ClientStatus === "running");

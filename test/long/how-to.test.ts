@@ -23,7 +23,7 @@ const ZONES = ["us-east-1a", "us-east-1b"];
 const WORKSTATION = ZONES.length;
 
 /** These pages are for readers who do not use `hypercore install`. Other suites follow them. */
-const OTHER_PAGES = ["install.md", "run-the-job-file.md", "run-the-doctor.md"];
+const OTHER_PAGES = ["install.md", "run-the-doctor.md"];
 
 /** docs/README.md sends a newcomer through these pages, in this order. */
 const NEWCOMER_PAGES = ["install-as-nomad-job.md", "run-near-a-database.md", "follow-ranks.md", "get-notified.md"];

@@ -1,4 +1,4 @@
-/** Runs `hypercore install` over the job file of release 0.7, without ACLs, and on Nomad 1.6.3. journey.test.ts has the rest. */
+/** Runs `hypercore install` without ACLs, on Nomad 1.6.3, and over release 0.10. journey.test.ts has the rest. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { packTarball } from "../../src/dev/agents/job-tarball.js";
@@ -8,78 +8,32 @@ import { builtProject } from "../harness/built-cli.js";
 import { eventually, quiet, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
 import { InstallLab } from "../harness/install-lab.js";
 import { type Allocation, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
-import { fromJobPage, WAIT } from "../harness/journey.js";
+import { WAIT } from "../harness/journey.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_7, RELEASE_0_10, whyNoRelease } from "../harness/released.js";
+import { builtRelease, RELEASE_0_10, whyNoRelease } from "../harness/released.js";
 import { scenario } from "../harness/scenario.js";
 
 const TIMEOUT_MS = 900_000;
-const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_7) ?? missing("/usr/bin/python3", "jq", "curl");
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_10) ?? missing("/usr/bin/python3", "jq", "curl");
 const scratch: RunFolder = testRunFolder();
 let lab: InstallLab;
 
 afterAll(() => scratch.remove(), TIMEOUT_MS);
 
 /** The tests of each lab continue from one another. */
-function useLab(nodes: number, { isNewer, secured }: { isNewer: boolean; secured: boolean }): void {
+function useLab(nodes: number, { isNewer }: { isNewer: boolean }): void {
   beforeAll(async () => {
     const nomad = await (isNewer ? newerNomad() : findBinary("nomad", { env: process.env, progress: quiet }));
-    lab = new InstallLab(nomad, secured, { nodes, servers: 1, rules: SHIPPED_RULES });
+    lab = new InstallLab(nomad, false, { nodes, servers: 1, rules: SHIPPED_RULES });
     await lab.start();
   }, TIMEOUT_MS);
   afterAll(() => lab?.end(), TIMEOUT_MS);
 }
 
-describe("over the job file of the last release, with ACLs and placers", () => {
-  const { step } = scenario(whyNot, TIMEOUT_MS);
-  useLab(3, { isNewer: true, secured: true });
-  let keys: string[];
-  let manual: string[];
-
-  step("refuses while a spawned workload runs, and with the old tarball", async () => {
-    await lab.runJobFileOf(
-      await builtRelease(scratch, RELEASE_0_7),
-      `sed -i 's/IBRL_BEACON_PRICE /IBRL_CAPABILITIES = "gpu", &/' ibrl.vars.hcl`,
-      "echo 'grpc_port = 8010' >> ibrl.vars.hcl",
-    );
-    await lab.expectRanks("cost-optimized", "321");
-    keys = await lab.keysWith("gpu", 3);
-    await lab.run(...fromJobPage("cluster spawn"));
-    expect(await lab.refusal("install")).toMatch(/would no longer fail over: ibrl-/);
-    expect(await lab.refusal("install --url $URL")).toContain("not a tarball of this version");
-    expect(await lab.refusal("uninstall")).toContain("did not submit the job");
-    await lab.run("nomad job stop -purge $(nomad operator api '/v1/jobs?prefix=ibrl-' < /dev/null | jq -r '.[].ID')");
-    manual = (await lab.inventory()).filter((line) => /^(token|policy|acl|vars)/.test(line));
-  });
-
-  step("keeps every key, pin, rank and setting, and replaces the placers with controllers", async () => {
-    const pins = await lab.run("consul kv get -recurse ibrl/v1/pins/");
-    const output = await lab.install();
-    expect(output).toMatch(/taken over[^]*nomad var purge nomad\/jobs\/hypercore-ibrl\/placer/);
-    expect(await lab.keysWith("gpu", 3)).toEqual(keys);
-    expect([await lab.ranks("cost-optimized"), await lab.run("consul kv get -recurse ibrl/v1/pins/")]).toEqual([
-      "321",
-      pins,
-    ]);
-    expect(await lab.running("placer")).toEqual([]);
-    expect(await lab.run("consul kv get ibrl/v1/placement/dc1/mover")).toContain("hypercore-ibrl-controller");
-    expect(await lab.run("hypercore cluster metrics --grpc-addr 127.0.0.1:8010 --format table")).toMatch(
-      /node-3 .*pinned/,
-    );
-  });
-
-  step("uninstall leaves what was made by hand, and its printed commands delete that", async () => {
-    const output = await lab.run("hypercore uninstall --purge --yes");
-    expect(await lab.inventory()).toEqual(expect.arrayContaining(manual));
-    await lab.run(...(output.match(/^ {2}(nomad|consul) .*/gm) ?? []));
-    expect((await lab.inventory()).filter((line) => /ibrl-(shared|placer|eligibility)|^vars/.test(line))).toEqual([]);
-  });
-});
-
 describe("on Nomad 1.11.3 without ACLs", () => {
   const { step } = scenario(whyNot, TIMEOUT_MS);
-  useLab(2, { isNewer: true, secured: false });
+  useLab(2, { isNewer: true });
 
   let before: string[];
 
@@ -119,7 +73,7 @@ describe("on Nomad 1.11.3 without ACLs", () => {
 
 describe("on Nomad 1.6.3", () => {
   const { step } = scenario(whyNot, TIMEOUT_MS);
-  useLab(2, { isNewer: false, secured: false });
+  useLab(2, { isNewer: false });
 
   step("needs a URL, and then ranks, spawns and uninstalls", async () => {
     const before = await lab.inventory();
@@ -145,7 +99,7 @@ describe("on Nomad 1.6.3", () => {
 
 describe("without volumes", () => {
   const { step } = scenario(whyNot, TIMEOUT_MS);
-  useLab(2, { isNewer: false, secured: false });
+  useLab(2, { isNewer: false });
 
   /** Like `npm run package`, the function gives each tarball's directory a name of its own. */
   async function publishAs(name: string, project: string): Promise<void> {

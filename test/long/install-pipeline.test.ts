@@ -11,7 +11,6 @@ import { findOnPath } from "../../src/dev/binaries/program.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import { npmEnvironment } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES, testRunFolder } from "../harness/cluster.js";
-import { printedBlock } from "../harness/how-to-pages.js";
 import { InstallLab } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
@@ -174,18 +173,6 @@ independentCase("a controller corrects its node's address, and the leader keeps 
     WAIT,
   );
   expect(await session()).toBe(before);
-});
-
-independentCase("the manual's template leaves the service out", async () => {
-  const block = printedBlock("../reference/consul-data.md", "text", "range services");
-  const template = `template {\ndestination = "local/out"\ndata = <<EOT\n${block}EOT\n}`;
-  const task = `task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["1"]\n}\n${template}\n}`;
-  writeFileSync(join(lab.folder.path, "render.hcl"), `job "render" {\ntype = "batch"\n${task}\n}\n`);
-  await lab.run("nomad job run -detach render.hcl");
-  const rendered = await eventually(() => lab.run("nomad alloc fs -job render t/local/out"), WAIT);
-  expect(rendered).toContain("upstream consul");
-  expect(rendered).not.toContain("ibrl-beacon");
-  expect(await nginxVerdict(rendered)).toContain("test is successful");
 });
 
 independentCase("a runner without npm is refused before any change, and one with npm changes nothing", async () => {

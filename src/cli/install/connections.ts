@@ -9,7 +9,7 @@ import type { AgentTls } from "../../agents/settings.js";
 import { CONTROLLER_NODE } from "../../beacon/records/consul-documents.js";
 import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
-import { nomadSettingsOfShell } from "./volumes/volume-command.js";
+import { nomadSettingsOfShell } from "./volumes/nomad-settings.js";
 import { openConsul } from "../sources/source.js";
 
 export interface Connections {

@@ -23,14 +23,11 @@ export const SECRETS_VARIABLES = {
 /** The variable that tells the tasks of the controller job whether enough clients have the uploaded program. */
 export const UPLOAD_VARIABLE = `nomad/jobs/${CONTROLLER_JOB}`;
 
-/** The jobs of release 0.8 read these variables, and the command of that release overwrites them. */
+/** Release 0.8 stored the files and tokens in these variables. An update reads them, and deletes them once they are unused. */
 export const VARIABLES_OF_0_8 = {
   sidecar: `nomad/jobs/${SIDECAR_JOB}/sidecar`,
   controller: `nomad/jobs/${CONTROLLER_JOB}/controller`,
 } as const;
-
-/** The operator of nomad/sidecar.nomad.hcl has made these variables. An install reads them, and never changes them. */
-export const MANUAL_VARIABLES = ["", "/placer", "/placer-arm64"].map((group) => `nomad/jobs/${SIDECAR_JOB}${group}`);
 
 /**
  * Names an ACL policy and its token. The install's random ID is recorded before either exists, so the name proves whose

@@ -7,10 +7,9 @@ import { certificatesIn } from "../../base/node/pem.js";
 import { defaultOperatorFile, readOperatorKey } from "../trust/operator-file.js";
 import type { Connections } from "./connections.js";
 import { installedFiles } from "./plan/installed.js";
-import { applyRequest, type Configuration, defaultChoices, type InstallRequest } from "./plan/choices.js";
+import { applyRequest, defaultChoices, type InstallRequest } from "./plan/choices.js";
 import { planInstall, type PlanInput } from "./plan/plan.js";
 import { refusalsOf, refuseFor } from "./plan/refusals.js";
-import { readTakeover } from "./plan/takeover.js";
 import { surveyCluster } from "./survey.js";
 
 const OPERATOR_KEYS = "IBRL_OPERATOR_KEYS";
@@ -18,12 +17,11 @@ const OPERATOR_KEYS = "IBRL_OPERATOR_KEYS";
 /** Rejects with CommandError, which lists every reason against the install, or with the error of a wrong setting. */
 export async function prepareInstall(connections: Connections, request: InstallRequest) {
   const survey = await surveyCluster(connections);
-  const { record, sidecarJob } = survey;
-  const takeover = sidecarJob === undefined || survey.ownsSidecarJob ? undefined : readTakeover(sidecarJob, survey);
+  const { record } = survey;
   const storedFiles = installedFiles(survey);
-  const before: Configuration = takeover ?? { choices: record?.choices ?? defaultChoices(survey), files: storedFiles };
+  const before = { choices: record?.choices ?? defaultChoices(survey), files: storedFiles };
   const { choices, files } = applyRequest(before, request, survey);
-  const isNew = takeover === undefined && record?.choices === undefined;
+  const isNew = record?.choices === undefined;
   const needsOperatorKey = isNew && !(OPERATOR_KEYS in choices.settings);
   const hasKeyFile = existsSync(defaultOperatorFile());
   const givenCa = "CONSUL_CACERT" in choices.settings ? files.get("consul_ca") : undefined;
@@ -34,7 +32,6 @@ export async function prepareInstall(connections: Connections, request: InstallR
     choices,
     files: givenCa && consulCa ? new Map(files).set("consul_ca", consulCa) : files,
     survey,
-    takeover,
     release: request.release,
     installId: record?.id ?? randomBytes(4).toString("hex"),
     consulCa,

@@ -26,7 +26,6 @@ import { staleSidecarRefusals } from "./plan/stale-sidecars.js";
 import { prepareInstall } from "./prepare.js";
 import { downloadAndPack, packWithoutDownload, resolveDownloads, type Upload } from "./program.js";
 import { readRecord } from "./record.js";
-import { manualLeftovers } from "./remove/leftovers.js";
 import { surveyAgain } from "./survey.js";
 
 interface InstallFlags {
@@ -151,10 +150,8 @@ async function carryOut(
     output.note(adviceText(plan, outcome.canSpread, revert));
     return { ...result, reverted: isReverted(revert?.result) };
   }
-  // The old job's tokens are needed to go back to it, so they stay until the operator deletes them.
-  const leftovers = [...outcome.leftovers, ...(plan.takeover ? await manualLeftovers(connections, plan.survey) : [])];
   output.log(`IBRL runs on ${pluralize(result.clients.length, "client")}.`);
-  if (leftovers.length > 0) output.log(leftoversText(leftovers));
+  if (outcome.leftovers.length > 0) output.log(leftoversText(outcome.leftovers));
   output.log("");
   return result;
 }

@@ -21,7 +21,6 @@ import type { Connections } from "./connections.js";
 import {
   CONTROLLER_JOB,
   INSTALL_ID_META,
-  MANUAL_VARIABLES,
   PROGRAM_VOLUME,
   SECRETS_VARIABLES,
   SIDECAR_JOB,
@@ -50,7 +49,7 @@ export interface Survey extends Pick<
   registeredJobs: readonly RegisteredJob[];
   /** IBRL's volumes that belong to another Nomad namespace. */
   foreignVolumes: readonly HostVolume[];
-  /** The allocations of the sidecar job, even if an operator submitted that job by hand. */
+  /** The allocations of the sidecar job. */
   allocations: readonly TaskAllocation[];
   sidecarJob: SubmittedJob | undefined;
   controllerJob: SubmittedJob | undefined;
@@ -165,7 +164,7 @@ async function readClients(nomad: NomadAdmin): Promise<ClientDetails[]> {
 /** Returns the items of the jobs' variables that exist, by path. */
 async function readVariables(nomad: NomadAdmin): Promise<ReadonlyMap<string, ReadonlyMap<string, string>>> {
   const variables = new Map<string, ReadonlyMap<string, string>>();
-  for (const path of [...Object.values(SECRETS_VARIABLES), ...Object.values(VARIABLES_OF_0_8), ...MANUAL_VARIABLES]) {
+  for (const path of [...Object.values(SECRETS_VARIABLES), ...Object.values(VARIABLES_OF_0_8)]) {
     const variable = await nomad.variable(path);
     if (variable !== undefined) variables.set(path, variable.items);
   }

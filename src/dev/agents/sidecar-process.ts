@@ -19,7 +19,7 @@ export interface SidecarSpec extends NodeSpec {
   execArgv?: readonly string[];
 }
 
-/** The memory settings of an installed sidecar, as in nomad/sidecar.nomad.hcl, the systemd unit and the image. */
+/** The memory settings of an installed sidecar, as in nomad/jobs/sidecar.nomad.hcl and the systemd unit. */
 const INSTALLED_MEMORY_ENV = { NODE_OPTIONS: "--max-semi-space-size=2 --v8-pool-size=1", MALLOC_ARENA_MAX: "1" };
 
 export class SidecarProcess extends ManagedService {

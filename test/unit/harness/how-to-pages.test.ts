@@ -5,7 +5,7 @@ import { projectRoot } from "../../../src/runtime/project-root.js";
 import { printedBlock, printedCommands } from "../../harness/how-to-pages.js";
 import { awsFlagsWithRanges, tariffFlags } from "../../harness/tariffs.js";
 
-/** A definition such as `fromJobPage`, which binds printedCommands() to one page. */
+/** A definition such as `fromInstallPage`, which binds printedCommands() to one page. */
 const SHORTHAND = /const (from\w*Page) = \(text: string\) => printedCommands\("(.+?)", text\)/g;
 const CALL = /\b(printedBlock|printedCommands|from\w*Page)\(((?:"[^"]*"|[^")])*)\)/g;
 
@@ -29,7 +29,7 @@ const calls = sources.flatMap(({ file, source }) =>
 describe("the blocks that suites extract from the manual", () => {
   test("are found in the suites' source", () => {
     expect(calls.map(({ file }) => file)).toEqual(
-      expect.arrayContaining(["long/datacenters.test.ts", "long/reboot.test.ts", "integration/journey.test.ts"]),
+      expect.arrayContaining(["long/datacenters.test.ts", "long/database.test.ts", "integration/journey.test.ts"]),
     );
   });
 

@@ -121,12 +121,8 @@ const evaluation = json.object({
 });
 
 const task = json.object({
-  driver: json.at("Driver", json.string),
-  user: json.at("User", json.stringOrEmpty),
   env: json.at("Env", stringMap),
-  args: json.at("Config.args", json.arrayOrEmpty(json.string)),
   templates: json.at("Templates", json.arrayOrEmpty(json.property("EmbeddedTmpl", json.stringOrEmpty))),
-  artifacts: json.at("Artifacts", json.arrayOrEmpty(json.anyObject)),
 });
 
 const submittedJob = json.object({
@@ -135,20 +131,11 @@ const submittedJob = json.object({
   isStopped: json.at("Stop", json.equals(true)),
   isFinished: json.at("Status", json.equals("dead")),
   meta: json.at("Meta", stringMap),
-  pool: json.at("NodePool", json.text),
-  datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
-  priority: json.at("Priority", json.count),
-  staggerNs: json.at("Update.Stagger", json.withDefault(json.number, 0)),
-  constraints: json.at(
-    "Constraints",
-    json.arrayOrEmpty(json.object({ LTarget: json.stringOrEmpty, Operand: json.string, RTarget: json.stringOrEmpty })),
-  ),
   groups: json.at(
     "TaskGroups",
     json.array(
       json.object({
         name: json.at("Name", json.text),
-        isSticky: json.at("EphemeralDisk.Sticky", json.equals(true)),
         tasks: json.at("Tasks", json.array(task)),
       }),
     ),

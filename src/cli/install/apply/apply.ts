@@ -7,7 +7,7 @@ import { storeSkippedNodes, storeUnattendedScope } from "../../../features/place
 import { systemClock } from "../../../runtime/clock.js";
 import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
-import { CONTROLLER_JOB, TOKEN_ROLES } from "../names.js";
+import { CONTROLLER_JOB } from "../names.js";
 import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
 import { type Plan, trustOf } from "../plan/plan.js";
 import type { Upload } from "../program.js";
@@ -85,8 +85,7 @@ async function submitJobs({ nomad }: Connections, plan: Plan, jobs: JobFiles, on
   const { sidecarJob, controllerJob } = plan.survey;
   const registered = { sidecar: sidecarJob, controller: stopsControllerJob(plan) ? undefined : controllerJob };
   const submitted: SubmittedIndexes = {};
-  // In a takeover, the controllers must be waiting for the lock when the placers stop.
-  for (const role of TOKEN_ROLES.toReversed()) {
+  for (const role of ["controller", "sidecar"] as const) {
     const file = jobs[role];
     if (file === undefined || !(await nomad.differs(file))) continue;
     onStep(`Submitting the ${role} job`);

@@ -28,7 +28,7 @@ const MAX_CONCURRENT_WRITES = 2;
 export interface PlacementEnd {
   /** If other placers run, the ranks and the ledger must stay theirs. */
   endsRanks: boolean;
-  /** Another install uses the same lock and ledger in Consul, which release 0.8 allowed. */
+  /** True if another install uses the same lock and ledger in Consul. */
   sharesConsul?: boolean;
 }
 

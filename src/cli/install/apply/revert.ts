@@ -102,7 +102,6 @@ async function restoreAccess(
     release,
     choices,
     files,
-    takeover: undefined,
     consulCa: files.get("consul_ca"),
   });
   await grantAccess(connections, plan);

@@ -337,7 +337,7 @@ export function hasHealthySidecar({ clients }: RolloutResult): boolean {
   return clients.some(({ state }) => state.phase === "healthy" && state.allocation?.isTaskRunning === true);
 }
 
-/** Returns true if no sidecar of an update is healthy. A first install and a takeover are not updates. */
+/** Returns true if no sidecar of an update is healthy. A first install is not an update. */
 export function isFailedUpdate({ survey }: Plan, result: RolloutResult): boolean {
   return survey.ownsSidecarJob && !hasHealthySidecar(result);
 }

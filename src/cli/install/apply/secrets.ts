@@ -23,9 +23,7 @@ export async function storeSecrets(nomad: NomadAdmin, { tasks }: Plan, tokens: T
       }
       return items;
     });
-    // The command of 0.8 takes the files from its own variable, so that variable must not keep outdated ones.
-    if (!inUse.has(VARIABLES_OF_0_8[role]))
-      await updateVariable(nomad, VARIABLES_OF_0_8[role], (stored) => (stored.size === 0 ? stored : contents));
+    if (!inUse.has(VARIABLES_OF_0_8[role])) await updateVariable(nomad, VARIABLES_OF_0_8[role], () => new Map());
   }
 }
 

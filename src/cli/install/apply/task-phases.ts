@@ -38,18 +38,10 @@ export class TaskPhases {
   }
 
   async #phaseOf(allocation: TaskAllocation): Promise<TaskPhase | undefined> {
-    const phase = await this.#scriptPhase(allocation);
+    const directory = this.hasStickyDisk && allocation.group === "sidecar" ? "tmp" : "local";
+    const files = await this.nomad.taskFiles(allocation, directory);
+    const phase = PHASE_OF_FILE.find(([file]) => files.includes(file))?.[1];
     const mayBeHealthy = phase === "starting" && allocation.isTaskRunning;
     return mayBeHealthy && (await this.nomad.passesChecks(allocation.id)) ? "healthy" : phase;
-  }
-
-  /** Up to release 0.10, the script used /local on a sticky disk too. Those files are there before a later task starts. */
-  async #scriptPhase(allocation: TaskAllocation): Promise<TaskPhase | undefined> {
-    const phaseIn = async (directory: "local" | "tmp") => {
-      const files = await this.nomad.taskFiles(allocation, directory);
-      return PHASE_OF_FILE.find(([file]) => files.includes(file))?.[1];
-    };
-    if (!this.hasStickyDisk || allocation.group !== "sidecar") return phaseIn("local");
-    return (await phaseIn("tmp")) ?? (allocation.isTaskRunning ? phaseIn("local") : undefined);
   }
 }

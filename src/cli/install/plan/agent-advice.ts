@@ -28,7 +28,7 @@ export function loopbackRisks(plan: Plan): string[] {
 /** Returns undefined unless a task's problem is its connection to Consul. */
 export function consulAdvice(plan: Plan, problem: string): string | undefined {
   const address = plan.choices.settings["CONSUL_HTTP_ADDR"] ?? "";
-  // This text is data: tasks of earlier releases log it too (see agents/http.ts).
+  // The text comes from the task's log, so it has no code (see agents/http.ts).
   if (!problem.includes("cannot reach Consul") && (address === "" || !problem.includes(address))) return undefined;
   const url = loopbackUrl(plan);
   if (url === undefined || !problem.includes("ECONNREFUSED"))

@@ -36,7 +36,7 @@ export function installedFiles(survey: Survey): Files {
   return new Map(entries);
 }
 
-/** The command of 0.8 rewrites the record only if a choice changes. Its job reveals the other runs. */
+/** Release 0.8 stored no version in the record, and could leave a later release's record in place. Its job has this key. */
 function isFromFirstRelease({ record, sidecarJob }: Survey): boolean {
   return record?.release === undefined || sidecarJob?.meta.has("secrets_version") === true;
 }

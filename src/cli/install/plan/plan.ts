@@ -22,14 +22,12 @@ import {
   type Settings,
   splitSettings,
 } from "./settings.js";
-import type { Takeover } from "./takeover.js";
 
 export interface Plan {
   survey: Survey;
   installId: string;
   /** The version of this command. */
   release: string;
-  takeover: Takeover | undefined;
   choices: Choices;
   parsed: ParsedSettings;
   clients: ClientSelection;
@@ -68,7 +66,6 @@ export interface TaskPlan extends SecretsPlan {
 export interface PlanInput extends Configuration {
   survey: Survey;
   installId: string;
-  takeover: Takeover | undefined;
   release: string;
   /** The clients' Consul agents have certificates from these CAs, unless a setting names others. */
   consulCa: string | undefined;
@@ -80,7 +77,7 @@ const CONSUL_TOKEN_FILE = secretPath("ibrl_consul_token");
 const CLIENTS_PER_UPDATED_CLIENT = 20;
 
 /** Throws SettingsError or BindError if a sidecar would refuse the settings. */
-export function planInstall({ survey, installId, release, takeover, choices, files, consulCa }: PlanInput): Plan {
+export function planInstall({ survey, installId, release, choices, files, consulCa }: PlanInput): Plan {
   const parsed = parseSettings(choices.settings, files);
   const clients = selectClients(survey, choices);
   const versions = [...survey.serverVersions, ...clients.capable.map(({ version }) => version)];
@@ -121,7 +118,6 @@ export function planInstall({ survey, installId, release, takeover, choices, fil
     survey,
     installId,
     release,
-    takeover,
     choices,
     parsed,
     clients,

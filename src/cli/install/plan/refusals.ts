@@ -1,4 +1,5 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
+import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
@@ -11,15 +12,15 @@ import { CommandError } from "../../command/command-error.js";
 import { execAdvice } from "./agent-advice.js";
 import { someNames } from "./some-names.js";
 import { installedRelease, programOf, runsUploadOf } from "./installed.js";
-import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
+import { CONTROLLER_JOB, INSTALL_ID_META, SIDECAR_JOB } from "../names.js";
 import type { Upload } from "../program.js";
+import { RECORD_VARIABLE } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { InstallRequest } from "./choices.js";
-import { reasonIncapable } from "../../../features/placement/install/scope.js";
 import type { Plan } from "./plan.js";
 import { portConflicts } from "./ports.js";
 import { MAX_VARIABLE_BYTES } from "./secrets.js";
-import { settingOfFile, variableOf } from "./settings.js";
+import { settingOfFile } from "./settings.js";
 
 /** Throws CommandError if there is a reason. */
 export function refuseFor(reasons: readonly string[]): void {
@@ -27,6 +28,9 @@ export function refuseFor(reasons: readonly string[]): void {
 }
 
 export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
+  const { sidecarJob, ownsSidecarJob } = plan.survey;
+  // The other reasons would distract from this one.
+  if (sidecarJob !== undefined && !ownsSidecarJob) return [foreignJobRefusal(sidecarJob)];
   return [
     ...secondInstallRefusals(plan),
     ...releaseRefusals(plan, request),
@@ -36,7 +40,6 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
     ...memoryRefusals(plan),
     ...sizeRefusals(plan),
     ...placementRefusals(plan),
-    ...[...takeoverRefusals(plan, request)].map((text) => `Cannot take over the job ${SIDECAR_JOB}. ${text}`),
   ];
 }
 
@@ -55,8 +58,22 @@ export function programRefusals({ survey, release }: Plan, uploads: readonly Omi
   ];
 }
 
-function* secondInstallRefusals({ survey, clients, takeover }: Plan): Generator<string> {
-  if (survey.record?.choices !== undefined || takeover !== undefined) return;
+function foreignJobRefusal({ meta }: SubmittedJob): string {
+  if (meta.has(INSTALL_ID_META))
+    return (
+      `The job ${SIDECAR_JOB} belongs to an install that the Nomad variable ${RECORD_VARIABLE} does not record. ` +
+      `Remove the job with \`nomad job stop -purge ${SIDECAR_JOB}\`, and run this command again with all your flags. ` +
+      "The nodes' keys stay in their volumes."
+    );
+  return (
+    `The job ${SIDECAR_JOB} was submitted from a job file, and this release cannot take it over. ` +
+    "First run `hypercore install` of release 0.13, which takes over most such jobs, and then run this command again. " +
+    "Or replace the job with the systemd service (docs/how-to/install.md)."
+  );
+}
+
+function* secondInstallRefusals({ survey, clients }: Plan): Generator<string> {
+  if (survey.record?.choices !== undefined) return;
   const [other] = survey.otherInstall;
   if (other !== undefined) {
     const nodes = someNames(survey.otherInstall.map(({ node }) => node));
@@ -189,30 +206,4 @@ export function spawnedWorkloadRefusal({ spawnedWorkloads, otherPlacers }: Surve
     `Workloads from \`cluster spawn\` would no longer fail over: ${someNames(spawnedWorkloads)}. ` +
       "Stop them first with `nomad job stop`.",
   ];
-}
-
-function* takeoverRefusals(
-  { survey, choices, takeover, unservedNamespaces }: Plan,
-  request: InstallRequest,
-): Generator<string> {
-  if (takeover === undefined) return;
-  const changed = new Set([...request.settings.keys()].map(variableOf));
-  for (const { text, variable = "" } of takeover.obstacles) if (!changed.has(variable)) yield text;
-  if (takeover.choices.hasPlacement) yield* spawnedWorkloadRefusal(survey);
-  if (takeover.choices.hasPlacement && unservedNamespaces.length > 0 && request.choices.followNamespaces === undefined)
-    yield (
-      `Your existing IBRL job may be moving the allocations of jobs in ${listText(unservedNamespaces)}. ` +
-      "Add --follow-namespace for each namespace in which IBRL should keep moving jobs."
-    );
-  if (takeover.servedNewClients && request.choices.downloads === undefined)
-    yield (
-      "With your existing IBRL job, new clients get a sidecar automatically. " +
-      "To keep this behavior, pass this release's tarball with --url. " +
-      "Otherwise add --upload."
-    );
-  const running = new Set(survey.allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
-  for (const client of survey.clients.filter(({ id }) => running.has(id))) {
-    const reason = reasonIncapable(client, survey.datacenter, choices);
-    if (reason !== undefined) yield `${client.name} would lose its sidecar: it ${reason}.`;
-  }
 }

@@ -1,28 +1,17 @@
-/** Finds what an operator has made for an install by hand. These commands never delete it, and print how to. */
+/** Finds the tokens and ACL policies that an operator has made for IBRL. The uninstall only prints how to delete them. */
 import type { Connections } from "../connections.js";
-import { MANUAL_VARIABLES } from "../names.js";
 import type { Survey } from "../survey.js";
 import type { Leftover } from "../apply/end-placement.js";
 
 /** The manual has operators give their ACL policies such names. */
 const isManualPolicy = (name: string) => /^ibrl-[\w-]+$/.test(name);
 
-export async function manualLeftovers(
-  connections: Connections,
-  { variables, otherSidecars }: Survey,
-): Promise<Leftover[]> {
-  const commands = MANUAL_VARIABLES.filter((path) => variables.has(path)).map((path) => `nomad var purge ${path}`);
+export async function manualLeftovers(connections: Connections, { otherSidecars }: Survey): Promise<Leftover[]> {
   // Sidecars outside the job probably use the policies.
-  if (otherSidecars.length === 0)
-    commands.push(...(await consulCommands(connections)), ...(await nomadCommands(connections)));
-  return commands.length === 0
-    ? []
-    : [
-        {
-          what: "Manually created variables, tokens and ACL policies were not deleted. If nothing else uses them",
-          commands,
-        },
-      ];
+  if (otherSidecars.length > 0) return [];
+  const commands = [...(await consulCommands(connections)), ...(await nomadCommands(connections))];
+  const what = "Manually created tokens and ACL policies were not deleted. If nothing else uses them";
+  return commands.length === 0 ? [] : [{ what, commands }];
 }
 
 async function consulCommands({ consulAdmin, consulHasAcls }: Connections): Promise<string[]> {

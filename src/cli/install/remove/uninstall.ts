@@ -24,8 +24,6 @@ export interface Removal {
   survey: Survey;
   record: InstallRecord;
   purges: boolean;
-  /** The operator has replaced the sidecar job with the job file of an earlier release. */
-  isReplaced: boolean;
   endsRanks: boolean;
   /** The users' jobs that name a rank. */
   steeredJobs: readonly { namespace: string; jobId: string }[];
@@ -36,16 +34,14 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
   const { nomad } = connections;
   const survey = await surveyCluster(connections);
   const { record, otherSidecars, otherPlacers } = survey;
-  if (survey.sidecarJob !== undefined && !survey.ownsSidecarJob && (record === undefined || purges))
+  if (survey.sidecarJob !== undefined && !survey.ownsSidecarJob)
     throw new CommandError(
       "not-ours",
       `\`hypercore install\` did not submit the job ${SIDECAR_JOB}. ` +
-        "To remove that job, see docs/how-to/run-the-job-file.md.",
+        `Remove it with \`nomad job stop -purge ${SIDECAR_JOB}\`, and run this command again.`,
     );
   if (record === undefined) return undefined;
-  // If the operator has gone back to the old job file, its placers own the ranks and the workloads.
-  const isReplaced = survey.sidecarJob !== undefined && !survey.ownsSidecarJob;
-  const endsRanks = record.choices?.hasPlacement === true && otherPlacers.length === 0 && !isReplaced;
+  const endsRanks = record.choices?.hasPlacement === true && otherPlacers.length === 0;
   const failedUpdates = endsRanks ? await nomad.userJobs.failedUpdates({}) : [];
   const othersFailed = failedUpdates.map(({ jobId }) => jobId).filter((jobId) => jobId !== SIDECAR_JOB);
   const refusals = [
@@ -65,19 +61,19 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
   ];
   refuseFor(refusals);
   const steeredJobs = endsRanks ? await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, {}) : [];
-  return { survey, record, purges, isReplaced, endsRanks, steeredJobs };
+  return { survey, record, purges, endsRanks, steeredJobs };
 }
 
 /** Rejects with ConsulError, NomadError or CommandError. */
 export async function removeInstall(connections: Connections, removal: Removal, onStep: (text: string) => void) {
   const { consul, nomad, datacenter } = connections;
-  const { survey, record, purges, isReplaced, endsRanks } = removal;
+  const { survey, record, purges, endsRanks } = removal;
   const sharesConsul = (await surveyAgain(connections, survey)).otherInstall.length > 0;
   onStep("Stopping the controllers, and removing the ranks");
   if (survey.ownsControllerJob) await purgeJob(nomad, CONTROLLER_JOB, systemClock);
   const leftovers = await endPlacement(connections, { endsRanks, sharesConsul });
   onStep("Stopping the sidecars");
-  if (!isReplaced) await purgeJob(nomad, SIDECAR_JOB, systemClock);
+  await purgeJob(nomad, SIDECAR_JOB, systemClock);
   if (!sharesConsul) await deleteStoredScope(consul, datacenter);
 
   onStep(`Deleting the tokens, ACL policies, variables and ${purges ? "volumes" : "uploaded programs"}`);
@@ -90,8 +86,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
     await purgeConsul(connections);
     await nomad.deleteVariable(RECORD_VARIABLE);
   } else await writeRecord(nomad, { id: record.id, consulDatacenter: datacenter, index: record.index });
-  const rest: Leftover[] = isReplaced ? [] : await manualLeftovers(connections, survey);
-  return [...leftovers, ...rest];
+  return [...leftovers, ...(await manualLeftovers(connections, survey))];
 }
 
 /** Without --purge, a client that is down keeps its volume, because it may only be switched off. */

@@ -10,7 +10,7 @@ import type { Choices } from "../record.js";
 import { someNames } from "../plan/some-names.js";
 
 export function changeLines(plan: Plan): string[] {
-  const before = plan.takeover?.choices ?? plan.survey.record?.choices;
+  const before = plan.survey.record?.choices;
   if (before === undefined) return [];
   return [
     ...settingChanges(before.settings, plan.choices.settings),
@@ -44,8 +44,8 @@ function* memoryChanges(fromMb: number, toMb: number): Generator<string> {
   if (fromMb !== toMb) yield `The sidecars' memory changes from ${fromMb} to ${toMb} MB.`;
 }
 
-function* fileChanges({ survey, takeover, tasks, choices }: Plan): Generator<string> {
-  const before = takeover?.files ?? installedFiles(survey);
+function* fileChanges({ survey, tasks, choices }: Plan): Generator<string> {
+  const before = installedFiles(survey);
   const after = new Map([...tasks.sidecar.files, ...tasks.controller.files]);
   for (const file of Object.values(FILE_ITEMS)) {
     const [old, current] = [before.get(file), after.get(file)];

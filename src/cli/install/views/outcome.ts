@@ -6,7 +6,7 @@ import { type Stage, STAGES } from "../apply/stages.js";
 import { installedRelease } from "../plan/installed.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
-import { FIRST_RELEASE, RECORD_VARIABLE } from "../record.js";
+import { RECORD_VARIABLE } from "../record.js";
 import type { Leftover } from "../apply/end-placement.js";
 import type { Removal } from "../remove/uninstall.js";
 import { joinLines } from "../../terminal/printable.js";
@@ -89,12 +89,10 @@ function unrevertedLines(plan: Plan, canSpread: boolean): string[] {
   ].filter((line) => line !== false);
 }
 
-export function wayBackText({ survey, release, takeover }: Plan): string {
-  if (takeover !== undefined) return "To roll back, run your old job file again.";
+export function wayBackText({ survey, release }: Plan): string {
   const installed = installedRelease(survey) ?? release;
   if (installed === release) return "To roll back, run `hypercore install` with the previous values.";
-  const flag = installed === FIRST_RELEASE ? "" : " --downgrade";
-  return `To roll back, run \`hypercore install${flag}\` from release ${installed} with the previous values.`;
+  return `To roll back, run \`hypercore install --downgrade\` from release ${installed} with the previous values.`;
 }
 
 export function leftoversText(leftovers: readonly Leftover[]): string {

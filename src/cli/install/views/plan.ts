@@ -92,7 +92,7 @@ function workOf(plan: Plan, { differs, isNewProgram, nodeJsDownloads }: PlanDeta
 }
 
 function jobLines(plan: Plan, details: PlanDetails) {
-  const { survey, takeover, clients, listeners, controllers, volumeTask, maxParallel } = plan;
+  const { survey, clients, listeners, controllers, volumeTask, maxParallel } = plan;
   const { differs, nodeJsDownloads } = details;
   const unchanged = nodeJsDownloads.length === 0 ? "unchanged" : "updated if the program differs";
   const change = (exists: boolean, isChanged: boolean) => (exists ? (isChanged ? "updated" : unchanged) : "new");
@@ -107,7 +107,7 @@ function jobLines(plan: Plan, details: PlanDetails) {
       `a helper task with 128 MB that starts the sidecar on rebooted ${volumeTask === "creates" ? "and new " : ""}clients`,
   ].filter((text) => text !== false);
   return [
-    `${SIDECAR_JOB} (${takeover ? "taken over with its settings and keys" : change(survey.ownsSidecarJob, differs.sidecar)}): ` +
+    `${SIDECAR_JOB} (${change(survey.ownsSidecarJob, differs.sidecar)}): ` +
       `a sidecar with ${plan.choices.sidecarMemoryMb} MB of memory on ${pluralize(clients.wanted.length, "client")}` +
       (survey.sidecarJob !== undefined && added > 0 ? ` (${added} without one so far)` : "") +
       ` in ${distinct(clients.wanted.map(({ datacenter }) => datacenter))}, ` +
@@ -270,10 +270,7 @@ function systemJobRisks(plan: Plan): string[] {
 function updateRisks(plan: Plan): string[] {
   const { survey, choices } = plan;
   if (survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
-  const reverts = survey.ownsSidecarJob
-    ? "Keep this command running: it reverts the update if all new sidecars fail. "
-    : "";
-  const advice = reverts + wayBackText(plan);
+  const advice = `Keep this command running: it reverts the update if all new sidecars fail. ${wayBackText(plan)}`;
   if (survey.hasFailedDeployment)
     return [
       `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ${advice}`,

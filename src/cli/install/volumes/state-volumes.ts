@@ -13,7 +13,6 @@ const MAX_CONCURRENT_CHANGES = 4;
 const RELEASE_TIMEOUT_MS = 60_000;
 const READY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 2_000;
-const CLIENT_GONE = "Nomad cannot reach this client. If it is permanently gone, run `hypercore volume delete --force`";
 
 /** The fields have the meaning of the job's variables. A datacenter can contain `*`, and the pool can be `all`. */
 export interface VolumeRequest {
@@ -100,9 +99,7 @@ async function recordOutcome(changes: VolumeChanges, client: string, change: Pro
     changes.done.push(client);
   } catch (error) {
     if (!(error instanceof NomadError) || ["permission", "unreachable", "no-leader"].includes(error.code)) throw error;
-    // Nomad's own advice names a parameter of its API.
-    const isClientGone = error.message.includes("force=true");
-    changes.failed.push({ client, reason: isClientGone ? CLIENT_GONE : error.message });
+    changes.failed.push({ client, reason: error.message });
   }
 }
 

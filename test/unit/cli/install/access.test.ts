@@ -89,7 +89,7 @@ describe("storeSecrets", () => {
   test("keeps no outdated file after the rollout", async () => {
     expect(await storeBeside([{ path, item: "consul_ca_4" }])).toEqual({
       current: { consul_ca_4: "CA 4" },
-      old: { consul_ca: "CA 4" },
+      old: {},
     });
   });
 });

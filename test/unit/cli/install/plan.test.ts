@@ -215,92 +215,19 @@ describe("refusalsOf: other placers", () => {
   });
 });
 
-describe("readTakeover", () => {
-  const ENV = {
-    NODE_ENV: "production",
-    IBRL_STATE_DIR: "/var/lib/hypercore-ibrl",
-    IBRL_BEACON_EVENTS: "",
-    IBRL_BEACON_PRICE: "0.02",
-    CONSUL_HTTP_ADDR: "https://127.0.0.1:8501",
-    CONSUL_HTTP_TOKEN_FILE: "/var/lib/hypercore-ibrl/consul-token",
-    CONSUL_CACERT: "/var/lib/hypercore-ibrl/ca.pem",
-  };
-  const PLACER = { IBRL_ENABLE_PLACEMENT: "true", IBRL_NOMAD_POLICIES: "near-*" };
-
-  function oldJob({ env = {}, placer = {}, task = {}, items = ["consul_token", "consul_ca"] } = {}): Partial<Survey> {
-    const group = (name: string, more: object) => ({
-      name,
-      isSticky: false,
-      tasks: [
-        {
-          driver: "exec",
-          user: "nobody",
-          args: [],
-          artifacts: [{}],
-          templates: [],
-          env: new Map(Object.entries({ ...ENV, ...env, ...more })),
-          ...task,
-        },
-      ],
-    });
-    const sidecarJob: SubmittedJob = {
-      version: 3,
-      modifyIndex: 30,
-      isStopped: false,
-      isFinished: false,
-      meta: new Map(),
-      pool: "all",
-      datacenters: ["lis-*"],
-      priority: 20,
-      staggerNs: 45e9,
-      constraints: [{ LTarget: "${node.unique.id}", Operand: "!=", RTarget: "id-of-c" }],
-      groups: [group("sidecar", {}), ...(Object.keys(placer).length > 0 ? [group("placer", placer)] : [])],
-    };
-    const variables = new Map([["nomad/jobs/hypercore-ibrl", new Map(items.map((item) => [item, `old ${item}`]))]]);
-    return { sidecarJob, variables };
-  }
-
-  test("keeps the settings and the scope, leaves events on, and adds controllers only for placers", () => {
-    const plan = planned(oldJob({ placer: PLACER }), { downloads: [] });
-    expect(plan.refusals).toBe("");
-    expect(plan.choices).toMatchObject({ datacenters: ["lis-*"], excluded: ["id-of-c"], priority: 20, stagger: "45s" });
-    expect([plan.parsed.beaconEvents, plan.parsed.beaconPrice, plan.parsed.placement.rankedPolicies]).toEqual([
-      true,
-      "0.02",
-      ["near-*"],
-    ]);
-    expect([...plan.tasks.sidecar.files]).toEqual([["consul_ca", "old consul_ca"]]);
-    expect(plan.parsed.allowNameReuse).toBe(false);
-    expect([plan.controllers, planned(oldJob()).controllers]).toEqual([2, 0]);
+describe("refusalsOf: a sidecar job that the install has not submitted", () => {
+  const beside = (meta: Record<string, string>) => ({
+    sidecarJob: { meta: new Map(Object.entries(meta)) } as unknown as SubmittedJob,
+    otherInstall: [{ node: "far-1", namespace: "ops" }],
   });
 
-  test.each<{ title: string; job: Parameters<typeof oldJob>[0]; text: string }>([
-    { title: "a token for each node", job: { items: ["consul_ca"] }, text: "its own Consul token" },
-    { title: "a CA on each host", job: { items: ["consul_token"] }, text: "--set consul-ca-file=FILE" },
-    {
-      title: "a placer's file",
-      job: { placer: { ...PLACER, IBRL_CLUSTER_POLICY: "/etc/policy.json" } },
-      text: "/etc/policy.json",
-    },
-    {
-      title: "a placer's own price",
-      job: { placer: { ...PLACER, IBRL_BEACON_PRICE: "1" } },
-      text: `IBRL_BEACON_PRICE is set only in the existing job's "placer" group`,
-    },
-    { title: "the installed package", job: { task: { artifacts: [] } }, text: "installed on the hosts" },
-    { title: "another user", job: { task: { user: "ibrl" } }, text: "the user ibrl" },
-    { title: "a settings file", job: { task: { args: ["--config", "x.json"] } }, text: "a settings file" },
-  ])("refuses $title", ({ job, text }) => {
-    expect(planned(oldJob(job), { downloads: [] }).refusals).toContain(text);
+  test("for a job file, names the install of 0.13 and the systemd service, and nothing else", () => {
+    expect(planned(beside({})).refusals).toMatch(
+      /^[^\n]*`hypercore install` of release 0.13[^\n]*systemd service[^\n]*$/,
+    );
   });
 
-  test("does not strand the following jobs of another namespace unasked", () => {
-    const facts = { ...oldJob({ placer: PLACER }), movingNamespaces: ["default", "shop"] };
-    expect(planned(facts, { downloads: [] }).refusals).toContain("moving the allocations of jobs in shop");
-    expect(planned(facts, { downloads: [], followNamespaces: ["shop"] }).refusals).toBe("");
-  });
-
-  test("does not end unattended joins unasked", () => {
-    expect(planned(oldJob()).refusals).toContain("--upload");
+  test("for an install whose record is lost, says how to install again", () => {
+    expect(planned(beside({ install_id: "89abcdef" })).refusals).toContain("nomad job stop -purge hypercore-ibrl");
   });
 });

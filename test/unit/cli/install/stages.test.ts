@@ -166,11 +166,12 @@ describe("needsEvaluation", () => {
   });
 });
 
-describe("TaskPhases, on a sticky disk with the program of release 0.10", () => {
+describe("TaskPhases, on a sticky disk that has an old program in /local", () => {
   test.each([
     { tmp: [], isTaskRunning: false, phase: undefined },
     { tmp: ["waiting"], isTaskRunning: true, phase: "waiting" },
-    { tmp: [], isTaskRunning: true, phase: "healthy" },
+    { tmp: [], isTaskRunning: true, phase: undefined },
+    { tmp: ["amd64"], isTaskRunning: true, phase: "healthy" },
   ])(
     "with $tmp in /tmp and isTaskRunning=$isTaskRunning, the phase is $phase",
     async ({ tmp, isTaskRunning, phase }) => {
