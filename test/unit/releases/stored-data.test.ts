@@ -5,6 +5,7 @@
  */
 import { readdirSync } from "node:fs";
 import { basename, join } from "node:path";
+import { jest } from "@jest/globals";
 import { merkleRoot } from "../../../src/base/merkle.js";
 import { verifyProofFileOrThrow } from "../../../src/beacon/proofs/proof-file.js";
 import { PROOF, PROOF_AGGREGATE } from "../../../src/beacon/proofs/proof-record.js";
@@ -39,6 +40,7 @@ import { readRoot, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "../../../s
 import { parseLedger } from "../../../src/features/steering/ledger.js";
 import { noticesKey, readNotices } from "../../../src/features/steering/notices/stored-notices.js";
 import { readWrittenPolicies } from "../../../src/features/steering/ranks/policies/written-policies.js";
+import { TargetHistory, targetHistoryKey } from "../../../src/features/steering/ranks/target-history.js";
 import { VerifiedUsage } from "../../../src/features/traffic/bill/verify.js";
 import { verifyAndSummarizeDecision, verifyDecision } from "../../../src/policy/decision/decision-document.js";
 import type { DecisionRecord } from "../../../src/policy/decision/decision-record.js";
@@ -287,6 +289,25 @@ const PLACEMENT_KEYS: Reader[] = [
   [
     `${kv.placementPrefix(DC)}ranks`,
     async (fixture) => expect((await readWrittenPolicies(await fixture.consul(), DC, signal)).names).toEqual(["by-db"]),
+  ],
+  [
+    targetHistoryKey(DC),
+    async (fixture) => {
+      const resumeFrom = jest.fn();
+      const history = new TargetHistory({
+        consul: await fixture.consul(),
+        dns: { resumeFrom },
+        stillLeads: async () => true,
+        clock: { nowMs: () => fixture.capturedAtMs, monoMs: () => 0 },
+        logger: { warn: () => {} },
+      });
+      await history.load(DC, signal);
+      // The primary had just moved from node-2 to node-1.
+      const { moves, primaries } = history.of("by-db");
+      expect(resumeFrom.mock.calls).toMatchObject([["db[tag=primary]", [{ node: "node-1" }]]]);
+      expect(moves.state(0)).toMatchObject({ isFollowedQuickly: true });
+      expect(primaries.expectations).toMatchObject([{ selector: "db[tag=primary]", isSingle: true }]);
+    },
   ],
   [
     pauseKey(DC),
