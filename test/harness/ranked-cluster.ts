@@ -153,6 +153,7 @@ export class RankedCluster {
       nomad: { clientDetails: async (id) => detailsOf(this.hosts.find(({ name }) => name === id) as Host) },
       userJobs: {
         failedUpdates: async () => this.failedUpdates,
+        clientsOutside: async () => this.hosts.filter(({ isDown }) => isDown).map(({ name }) => name),
         serviceInstances: async () =>
           databases().map(({ name, tags = [] }) => ({ clientId: name, datacenter: "dc1", tags })),
       },

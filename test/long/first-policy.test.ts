@@ -111,7 +111,8 @@ step("a policy whose two targets tie the zones gets a command for one", async ()
 });
 
 step("a proxy in every zone gets the advice to name its database", async () => {
-  const warning = await hypercore("policy put near-proxy --near proxy");
+  expect(await hypercore("policy put near-proxy --near proxy", 1)).toContain("add --several-hosts");
+  const warning = await hypercore("policy put near-proxy --near proxy --several-hosts");
   expect(warning).not.toMatch(/meta|Its tags/);
   await lab.run(
     advised(warning, "hypercore policy put").replace("NAME", "behind-proxy").replace("TAG.SERVICE", "primary.postgres"),

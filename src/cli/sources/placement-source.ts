@@ -10,6 +10,7 @@ import type { StoredDocument, StoredRecords } from "../../features/placement/sto
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
 import type { Instances } from "../../features/placement/targets/instance.js";
+import type { NomadRegistry } from "../../features/placement/targets/ways/nomad-service.js";
 import type { SourceFlags } from "../command/flags/flags.js";
 import { type ClusterSource, withSource } from "./source.js";
 
@@ -64,12 +65,18 @@ async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementRe
   };
 }
 
-const instancesInNomad: NomadUserJobs["serviceInstances"] = async (...query) => {
+async function connectUserJobs(): Promise<NomadUserJobs> {
   const [{ connectNomad }, { nomadSettingsFrom }] = await Promise.all([
     import("../../agents/nomad/connect.js"),
     import("../../agents/nomad/settings.js"),
   ]);
-  return connectNomad(nomadSettingsFrom(process.env)).userJobs.serviceInstances(...query);
+  return connectNomad(nomadSettingsFrom(process.env)).userJobs;
+}
+
+/** Most commands never ask Nomad, so this connects only when it is called. */
+const nomadRegistry: NomadRegistry = {
+  serviceInstances: async (...query) => (await connectUserJobs()).serviceInstances(...query),
+  clientsOutside: async (filter) => (await connectUserJobs()).clientsOutside(filter),
 };
 
 async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
@@ -77,7 +84,7 @@ async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader
     import("../../features/placement/stored-records.js"),
     import("../../features/placement/targets/look-up.js"),
   ]);
-  const userJobs = process.env["NOMAD_ADDR"] ? { serviceInstances: instancesInNomad } : undefined;
+  const userJobs = process.env["NOMAD_ADDR"] ? nomadRegistry : undefined;
   return {
     workloads: async () => undefined,
     freeCapacity: async () => [],

@@ -9,7 +9,7 @@ import { withLiveDecision } from "../../cli/placement/decisions/live-decision.js
 import { printable, printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
-import { checkPolicy, singleProblemError } from "../../cli/placement/policies/policy-source.js";
+import { checkPolicy, fetchStoredPolicy, singleProblemError } from "../../cli/placement/policies/policy-source.js";
 import { withPlacementSource } from "../../cli/sources/placement-source.js";
 import { awaitRanks } from "../../cli/placement/policies/await-ranks.js";
 import {
@@ -17,18 +17,20 @@ import {
   likePolicy,
   nearPolicy,
   parseAmong,
+  withHostChoice,
   withZoneRule,
 } from "../../cli/placement/policies/derived-policy.js";
 import { parseNear } from "../../cli/placement/policies/near-flag.js";
-import { rejectMisreadName, rejectSecondNear } from "../../cli/placement/policies/near-target.js";
+import { rejectMisreadName, rejectSecondNear, rejectSeveralHosts } from "../../cli/placement/policies/near-target.js";
 import { purposeOf, readPolicySummaries } from "../../cli/placement/policies/policy-summaries.js";
 import { repeatedPutNote } from "../../cli/placement/policies/repeated-put.js";
 import { steeringText } from "../../cli/placement/policies/summary-view.js";
 import type { StoredRecords } from "../../features/placement/stored-records.js";
 import { placeTexts } from "../../features/placement/targets/place-text.js";
-import { formatAmong } from "../../policy/file/among.js";
 import { systemClock } from "../../runtime/clock.js";
 import { storedPolicyDocument, storedPolicyText } from "../../cli/placement/policies/stored-policies.js";
+
+type PutFlags = Interfaces.InferredFlags<typeof PolicyPut.flags>;
 
 export default class PolicyPut extends PlainCommand {
   static override summary = "Store a policy in the cluster.";
@@ -36,8 +38,9 @@ export default class PolicyPut extends PlainCommand {
     "To make a policy without a file, give a new name and --near or --like. " +
     "The command stores the policy, and waits until Nomad shows the policy's ranks. " +
     "If the ranks do not appear, the command explains why and exits with code 1. " +
-    "The policy stays stored in that case. IBRL stops updating the ranks if the target service has a second " +
-    "primary. To allow several primaries, store the policy again.\n\n" +
+    "The policy stays stored in that case.\n\n" +
+    "A policy from --near expects its service on one host, and a second host freezes the ranks. " +
+    "If the service is meant to run on several, add --several-hosts.\n\n" +
     "Add --among if your jobs may use only some nodes, or if they use the node pool `all`. " +
     "--among affects only the ranks in Nomad.\n\n" +
     "To store a policy that you have written, give its file. The file replaces a stored policy of the same " +
@@ -48,6 +51,7 @@ export default class PolicyPut extends PlainCommand {
     "token works too.";
   static override examples = this.examplesWith(
     "near-pg --near primary.postgres",
+    "near-cache --near cache --several-hosts",
     "near-rds --near db.example.com --subnets a=10.0.1.0/24,b=10.0.2.0/24",
     "cheap-compute --like cost-optimized --among node.class=compute",
     "nomad/policies/low-latency.json",
@@ -56,7 +60,7 @@ export default class PolicyPut extends PlainCommand {
   static override args = {
     policy: Args.string({
       description:
-        "Name of the new policy if you use --near or --like, or of an existing one with --prefer-zone. " +
+        "Name of the new policy if you use --near or --like, or of an existing one with --prefer-zone or --several-hosts. " +
         "Otherwise, a policy file or WebAssembly module.",
       required: true,
     }),
@@ -108,6 +112,13 @@ export default class PolicyPut extends PlainCommand {
         "Change an existing policy so that its target's zone ranks above other zones, even if they are very close. A new --near policy does that already.",
       exclusive: ["name", "near", "like", "among", "force"],
     }),
+    "several-hosts": Flags.boolean({
+      summary:
+        "Let the target service run on several hosts, and prefer the nodes near any of them. " +
+        "This also changes an existing policy, and keeps its other settings.",
+      allowNo: true,
+      exclusive: ["name", "like", "subnets"],
+    }),
     force: Flags.boolean({
       summary: "With --near or --like, replace another policy of this name, and accept a service that looks misspelt.",
     }),
@@ -123,10 +134,10 @@ export default class PolicyPut extends PlainCommand {
       if (!(error instanceof UsageError)) rejectSecondNear(this.argv);
       throw error;
     });
-    if (flags["prefer-zone"]) return this.#preferZone(args.policy, flags);
     if ((flags.near ?? flags.like) !== undefined) return this.#putDerived(args.policy, flags);
     if (flags.among !== undefined || flags.force)
       throw new UsageError(`--${flags.force ? "force" : "among"} needs --near or --like.`);
+    if (flags["prefer-zone"] || flags["several-hosts"] !== undefined) return this.#putEdited(args.policy, flags);
     const { evaluator, bytes } = await checkPolicy(args.policy);
     const name = flags.name ?? evaluator.identity.name;
     if (!POLICY_NAME_RULE.test(name))
@@ -140,11 +151,11 @@ export default class PolicyPut extends PlainCommand {
     return { schemaVersion: 1, ...storedPolicyDocument(signed) };
   }
 
-  async #putDerived(name: string, flags: Interfaces.InferredFlags<typeof PolicyPut.flags>) {
-    const { near, like = "", force } = flags;
+  async #putDerived(name: string, flags: PutFlags) {
+    const { near, like = "", force, "several-hosts": isSeveral } = flags;
     const among = parseAmong(flags.among);
     const target = near === undefined ? undefined : parseNear(near, flags, name);
-    if (!POLICY_NAME_RULE.test(name) || /\.(json|wasm)$/.test(name))
+    if (!isPolicyName(name))
       throw new UsageError(
         `With --${target ? "near" : "like"}, give a policy name such as ${target ? "near-pg" : "cheap-compute"}, and not ${JSON.stringify(name)}.`,
       );
@@ -154,25 +165,27 @@ export default class PolicyPut extends PlainCommand {
       await checkPolicy(name, { name, bytes });
       if (target && !force) await rejectMisreadName(name, target, source);
       const kept = force ? bytes : await keepExisting({ name, bytes, keepsEdits: target !== undefined }, stored);
-      return this.#awaitRanks(await this.#store(name, kept, flags), stored, formatAmong(among));
+      const isNew = kept === bytes;
+      if (target && isNew && !isSeveral) await rejectSeveralHosts(target, source);
+      return this.#awaitRanks(await this.#store(name, await edited(name, kept, flags), flags), stored);
     });
   }
 
-  #preferZone(name: string, flags: ChangeFlags) {
-    if (!POLICY_NAME_RULE.test(name) || POLICY_HASH_RULE.test(name))
-      throw new UsageError("With --prefer-zone, give a name that `hypercore policy list` shows.");
+  #putEdited(name: string, flags: PutFlags) {
+    if (!isPolicyName(name) || POLICY_HASH_RULE.test(name))
+      throw new UsageError(
+        `With --${flags["prefer-zone"] ? "prefer-zone" : "several-hosts"}, give a name that \`hypercore policy list\` shows.`,
+      );
     return withPlacementSource(flags, async ({ stored }) => {
-      const bytes = await withZoneRule(name, stored);
-      await checkPolicy(name, { name, bytes });
-      return this.#awaitRanks(await this.#store(name, bytes, flags), stored);
+      const { bytes } = await fetchStoredPolicy(name, stored);
+      return this.#awaitRanks(await this.#store(name, await edited(name, bytes, flags), flags), stored);
     });
   }
 
-  async #awaitRanks(signed: Parameters<typeof storedPolicyDocument>[0], stored: StoredRecords, among = "") {
+  async #awaitRanks(signed: Parameters<typeof storedPolicyDocument>[0], stored: StoredRecords) {
     const { name } = signed.record;
     const onProgress = (text: string) => this.logToStderr(printable(text));
-    const awaited = { ...signed.record, among };
-    const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, awaited);
+    const warnings = await awaitRanks({ stored, clock: systemClock, onProgress }, signed.record);
     for (const warning of warnings) this.logToStderr(`warning: ${printable(warning)}`);
     const { targets = [], advice } = (await readPolicySummaries([name], stored))[0] ?? {};
     for (const text of placeTexts(targets)) this.log(printable(text));
@@ -220,4 +233,17 @@ export default class PolicyPut extends PlainCommand {
       this.logToStderr(`warning: ${what}${text.replaceAll("\n", "\n  ")}`);
     }
   }
+}
+
+function isPolicyName(word: string): boolean {
+  return POLICY_NAME_RULE.test(word) && !/\.(json|wasm)$/.test(word);
+}
+
+/** Applies the flags that change a policy's tags. Rejects with UsageError. */
+async function edited(name: string, before: Uint8Array, flags: PutFlags): Promise<Uint8Array> {
+  const { "prefer-zone": prefersZone, "several-hosts": isSeveral } = flags;
+  let bytes = prefersZone ? withZoneRule(name, before) : before;
+  if (isSeveral !== undefined) bytes = withHostChoice(name, bytes, isSeveral);
+  if (bytes !== before) await checkPolicy(name, { name, bytes });
+  return bytes;
 }

@@ -12,8 +12,8 @@ export interface TargetInstance {
   /** This unsigned label counts only if the node has no running sidecar. */
   zone?: string | undefined;
   tags?: readonly string[];
-  /** The state of the instance's checks, if that keeps it from counting. */
-  unusable?: "critical" | "maintenance" | "warning" | undefined;
+  /** The state of the instance's checks or of its Nomad client, if that keeps it from counting. */
+  unusable?: "critical" | "maintenance" | "warning" | "not-ready" | undefined;
   /** The nodes that are known to be beside the instance. By default, some nodes of its zone stand in. */
   standIns?: readonly string[];
   /** True if those nodes are only slightly nearer than the nodes of another site. */

@@ -20,6 +20,8 @@ export const UNSET_PRICE_AS_HIGHEST_TAG = "ibrl:unset-price-as-highest";
 export const INTERNET_PRICE_TAG = "ibrl:internet-price";
 export const PREFER_UPTIME_TAG = "ibrl:prefer-uptime";
 export const PREFER_ZONE_TAG = "ibrl:prefer-zone";
+export const ONE_HOST_TAG = "ibrl:one-host";
+export const SEVERAL_HOSTS_TAG = "ibrl:several-hosts";
 
 const millisecondsField = (help: string) => number("milliseconds", help);
 const percentField = (help: string) => number("percent", help, { max: 100 });

@@ -303,10 +303,10 @@ const PLACEMENT_KEYS: Reader[] = [
       });
       await history.load(DC, signal);
       // The primary had just moved from node-2 to node-1.
-      const { moves, primaries } = history.of("by-db");
+      const moves = history.of("by-db");
       expect(resumeFrom.mock.calls).toMatchObject([["db[tag=primary]", [{ node: "node-1" }]]]);
       expect(moves.state(0)).toMatchObject({ isFollowedQuickly: true });
-      expect(primaries.expectations).toMatchObject([{ selector: "db[tag=primary]", isSingle: true }]);
+      expect(moves.nodesOf("db[tag=primary]")).toEqual(["node-1"]);
     },
   ],
   [

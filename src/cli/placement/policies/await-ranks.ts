@@ -23,8 +23,6 @@ export interface AwaitRanksDeps {
 interface AwaitedPolicy {
   name: string;
   hash: string;
-  putAtMs?: number;
-  among?: string;
 }
 
 /** How far the leader has come with the policy. */
@@ -50,7 +48,7 @@ export async function awaitRanks(
   beginWait("Waiting for the placement leader", READ_TIMEOUT_MS);
   for (;;) {
     const status = await readStatus(stored, policy);
-    const phase = phaseOf(status, policy);
+    const phase = phaseOf(status, policy.hash);
     switch (phase.name) {
       case "unread":
         break;
@@ -94,21 +92,14 @@ async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPoli
   );
 }
 
-function phaseOf(status: RankStatus | undefined, { hash, putAtMs = 0, among = "" }: AwaitedPolicy): Phase {
-  const refused = (reason: string): Phase => ({ name: "refused", reason });
-  // This text is data: it quotes the error of release 0.9, so it must not follow a rewording of today's error.
-  if (status?.problem?.includes(".subnets: unknown field"))
-    return refused(
-      "The placement leader runs release 0.9 or earlier, which does not support --subnets. Run `hypercore install`.",
-    );
-  if (status?.hash !== hash || (status.putAtMs ?? Infinity) < putAtMs) return { name: "unread" };
+function phaseOf(status: RankStatus | undefined, hash: string): Phase {
+  if (status?.hash !== hash) return { name: "unread" };
   const { problem, targets, pendingClients = 0, warnings, hasMatch } = status;
   if (problem !== undefined) return { name: "blocked", reason: problem };
   const locating = targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
   if (locating !== undefined) return { name: "locating", reason: locating };
-  if (among !== "" && hasMatch === undefined)
-    return refused("The placement leader runs release 0.7, which ignores --among.");
-  if (hasMatch === false) return refused(`${warnings.join(" ")} To correct --among, repeat the command with --force.`);
+  if (hasMatch === false)
+    return { name: "refused", reason: `${warnings.join(" ")} To correct --among, repeat the command with --force.` };
   return pendingClients === 0 ? { name: "ranked", warnings } : { name: "writing", pendingClients };
 }
 
@@ -123,11 +114,7 @@ function reasonForTimeout(status: RankStatus | undefined, hash: string): string 
       "the controllers, or of the sidecars with --enable-placement."
     );
   if (status.problem !== undefined) return `The placement leader says: ${status.problem}`;
-  if (status.hash !== hash)
-    return (
-      "The placement leader has not confirmed that it uses the policy. " +
-      "A leader that runs release 0.6 never confirms that."
-    );
+  if (status.hash !== hash) return "The placement leader has not confirmed that it uses the policy.";
   return [`Nomad does not show the ranks of some clients yet (${status.pendingClients}).`, ...status.warnings].join(
     " ",
   );

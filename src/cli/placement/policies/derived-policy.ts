@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { selectorsOf } from "../../../features/placement/targets/target.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
+import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import {
   AMONG_TAG_PREFIX,
   amongOf,
@@ -11,8 +12,8 @@ import {
   type NodeSelector,
   parseNodeSelector,
 } from "../../../policy/file/among.js";
-import { type FileV2, PREFER_ZONE_TAG } from "../../../policy/file/policy-fields.js";
-import { formatSelector, type ServiceFields } from "../../../policy/file/service-selector.js";
+import { type FileV2, ONE_HOST_TAG, PREFER_ZONE_TAG, SEVERAL_HOSTS_TAG } from "../../../policy/file/policy-fields.js";
+import { formatSelector, isDnsName, type ServiceFields } from "../../../policy/file/service-selector.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { CommandError } from "../../command/command-error.js";
 import { UsageError } from "../../command/failure.js";
@@ -35,7 +36,7 @@ export function nearPolicy(name: string, target: ServiceFields, among: readonly 
     ...template,
     description: `Near ${target.subnets ? target.service : `the service ${formatSelector(target)}`}, by latency and by the price of that traffic.`,
     // The leader reads the shipped file itself, so a tag there would move jobs when IBRL is updated.
-    tags: [...(template.tags ?? []), PREFER_ZONE_TAG],
+    tags: [...(template.tags ?? []), PREFER_ZONE_TAG, ...(target.subnets ? [] : [ONE_HOST_TAG])],
     traffic: retargeted(template.traffic),
     rules: { ...template.rules, links: retargeted(template.rules?.links) },
   });
@@ -50,16 +51,33 @@ export async function likePolicy(name: string, like: string, among: readonly Nod
   throw new UsageError(`--like: ${like} is ${kind}, which cannot be combined with --among.`);
 }
 
-/** Returns the stored or shipped policy with the zone rule. Rejects with UsageError, or with the errors of `stored`. */
-export async function withZoneRule(name: string, stored: StoredRecords): Promise<Uint8Array> {
-  const { bytes } = await fetchStoredPolicy(name, stored);
-  const opened = openPolicy(bytes, name);
-  const policy = opened.ok ? opened.evaluator.policy : undefined;
+/** Returns the policy with the zone rule. Throws UsageError. */
+export function withZoneRule(name: string, bytes: Uint8Array): Uint8Array {
+  const policy = evaluatorOf(bytes, name)?.policy;
   if (policy === undefined || policy.scoring.weights.link === 0)
     throw new UsageError(`--prefer-zone: ${name} does not score the latency to a target. Make a policy with --near.`);
-  if (policy.tags.includes(PREFER_ZONE_TAG)) return bytes;
+  return withTag(bytes, PREFER_ZONE_TAG);
+}
+
+/** Returns the policy with the choice of --[no-]several-hosts. Throws UsageError. */
+export function withHostChoice(name: string, bytes: Uint8Array, isSeveral: boolean): Uint8Array {
+  if (selectorsOf({ spawn: evaluatorOf(bytes, name) }).every(isDnsName))
+    throw new UsageError(`--${isSeveral ? "" : "no-"}several-hosts: ${name} has no service as its target.`);
+  return isSeveral ? withTag(bytes, SEVERAL_HOSTS_TAG, ONE_HOST_TAG) : withTag(bytes, ONE_HOST_TAG, SEVERAL_HOSTS_TAG);
+}
+
+/** Returns the same bytes if the file has the tag already, and lacks its opposite. */
+function withTag(bytes: Uint8Array, tag: string, opposite?: string): Uint8Array {
   const file = JSON.parse(new TextDecoder().decode(bytes)) as FileV2;
-  return fileOf(policy.name, [], { ...file, tags: [...policy.tags, PREFER_ZONE_TAG] });
+  const { name, tags = [] } = file;
+  const others = tags.filter((one) => one !== opposite);
+  if (tags.includes(tag) && others.length === tags.length) return bytes;
+  return fileOf(name, [], { ...file, tags: [...new Set([...others, tag])] });
+}
+
+function evaluatorOf(bytes: Uint8Array, name: string): Evaluator | undefined {
+  const opened = openPolicy(bytes, name);
+  return opened.ok ? opened.evaluator : undefined;
 }
 
 /** If there are selectors, they replace those of the template. */
@@ -92,8 +110,7 @@ export async function keepExisting(
 
 /** Names the policy's target and the nodes that it ranks. */
 function scopeOf(bytes: Uint8Array, name: string): string {
-  const opened = openPolicy(bytes, name);
-  const spawn = opened.ok ? opened.evaluator : undefined;
+  const spawn = evaluatorOf(bytes, name);
   const targets = selectorsOf({ spawn }).join(", ");
   const among = formatAmong(amongOf(spawn?.policy)) || "all nodes";
   return `${targets === "" ? "no service as its target" : `the target ${targets}`}, among ${among}`;

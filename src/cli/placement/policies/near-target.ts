@@ -1,7 +1,11 @@
-/** Notices if `policy put --near` names several services, a DNS name, a Patroni scope or a service in Nomad's registry. */
+/** Notices if `policy put --near` names several services or hosts, a DNS name, a Patroni scope or a Nomad service. */
 import { quoteForShell } from "../../../base/text/shell-word.js";
+import type { Instances } from "../../../features/placement/targets/instance.js";
 import { ONE_TARGET_ADVICE } from "../../../features/placement/targets/one-target.js";
+import { hostsOf } from "../../../features/placement/targets/primaries.js";
 import { isUnreadable } from "../../../features/placement/targets/read-targets.js";
+import { hostsText, tagsOf } from "../../../features/placement/targets/wording.js";
+import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import { formatSelector, SELECTOR_RULE, type ServiceFields } from "../../../policy/file/service-selector.js";
 import { CommandError } from "../../command/command-error.js";
 import { UsageError } from "../../command/failure.js";
@@ -47,6 +51,23 @@ export async function rejectMisreadName(
   );
 }
 
+/** Rejects with CommandError. If only the placement leader may read the service, it reports the hosts instead. */
+export async function rejectSeveralHosts(target: ServiceFields, source: Pick<PlacementReader, "services">) {
+  if (target.subnets !== undefined) return;
+  const selector = formatSelector(target);
+  const selected = selectedInstances(selector, await readInstances(selector, source));
+  const hosts = hostsOf(selected);
+  if (hosts.length < 2) return;
+  const forOne =
+    target.tag === undefined
+      ? `If one is the primary, add its tag, as in --near TAG.${target.service}. The service's tags: ${tagsOf(selected)}.`
+      : "If one is stale, remove that instance or its tag.";
+  throw new CommandError(
+    "conflict",
+    `${hostsText(selector, hosts)} ${forOne} If jobs may run near any of these hosts, add --several-hosts.`,
+  );
+}
+
 /** Rejects with CommandError if no provider is given, and only Nomad's default namespace has the service. */
 async function rejectOtherRegistry({ service, provider }: ServiceFields, source: Pick<PlacementReader, "services">) {
   if (provider !== undefined || (await hasInstance(service, source)) !== false) return;
@@ -83,10 +104,19 @@ function patroniForms({ service: given, tag }: ServiceFields) {
   return forms.filter(({ service }) => service !== given && SELECTOR_RULE.test(service));
 }
 
-/** Returns undefined if the service cannot be read, because often only the placement leader may do so. */
+/** Returns undefined if the service cannot be read. */
 async function hasInstance(service: string, source: Pick<PlacementReader, "services">): Promise<boolean | undefined> {
+  const found = await readInstances(service, source);
+  return found && Boolean(found.get(service)?.length);
+}
+
+/** Returns undefined if the service cannot be read, because often only the placement leader may do so. */
+async function readInstances(
+  selector: string,
+  source: Pick<PlacementReader, "services">,
+): Promise<Instances | undefined> {
   try {
-    return Boolean((await source.services([service])).get(service)?.length);
+    return await source.services([selector]);
   } catch (error) {
     if (isUnreadable(error)) return undefined;
     throw error;

@@ -6,6 +6,8 @@ export interface Instance extends TargetInstance {
   address?: string | undefined;
   /** A registered address that could not be matched with a node, so that `node` is only the one that registered it. */
   unknownAddress?: string | undefined;
+  /** True if a check of the service, rather than of its node, has the status `warning`. */
+  hasOwnWarning?: boolean | undefined;
   /** The error code of a DNS name that could not be resolved, such as ENOTFOUND. */
   dnsError?: string;
   /** True if a recent answer for a DNS name was in another zone. */

@@ -4,11 +4,15 @@ import { locateInstance, selectedInstances, type TargetContext } from "../../../
 import { isDnsName, parseSelector } from "../../../policy/file/service-selector.js";
 import { dnsProblemText, dnsWarningTexts } from "./dns-wording.js";
 import type { Instance, Instances } from "./instance.js";
+import { meansOneHost } from "./primaries.js";
 import type { Place, Target } from "./target.js";
 import { atMeasuredSite, isBeingLocated, measuredWarnings, unlocatedText } from "./ways/measured.js";
 import { type Located, problemText, warningTexts } from "./wording.js";
 
-export type LocateContext = Omit<TargetContext, "services">;
+export interface LocateContext extends Omit<TargetContext, "services"> {
+  /** Says whether a selector's target belongs on one host. By default, the service's tag decides. */
+  isForOneHost?: (selector: string) => boolean;
+}
 
 export function locateTargets(found: Instances, context: LocateContext): Target[] {
   return [...found].map(([selector, all]) => {
@@ -33,7 +37,8 @@ function serviceTarget(
 ): Target {
   const { all, selected } = instances;
   const { service } = parseSelector(target.selector);
-  const warnings = warningTexts(target, selected);
+  const { isForOneHost = meansOneHost } = context;
+  const warnings = warningTexts(target, selected, isForOneHost(target.selector));
   if (target.places.some(isUsable))
     return { ...target, warnings: [...warnings, ...measuredWarnings(service, instances, context)] };
   const unlabelled = selected.filter(({ zone }) => zone === undefined);

@@ -2,14 +2,14 @@
 import { hasTag, type TargetContext, zoneOf } from "../../../policy/evaluate/target-ends.js";
 import { parseSelector, selectorName } from "../../../policy/file/service-selector.js";
 import type { Instance } from "./instance.js";
-import { hasPrimaryTag, hostsOf } from "./primaries.js";
+import { hostsOf } from "./primaries.js";
 import type { Target } from "./target.js";
 
 /** The texts end up in the leader's lock, and a catalog can have any number of tags. */
 const MAX_LISTED = 8;
 const MAX_LABEL_LENGTH = 40;
 /** The reason of a notice must also have room for the advice. */
-const MAX_LISTED_PRIMARIES = 3;
+const MAX_LISTED_HOSTS = 3;
 
 export type Located = Pick<Target, "selector" | "places">;
 
@@ -29,6 +29,9 @@ function whyNoInstance(selector: string, all: readonly Instance[]): string {
   const [inMaintenance, failing] = [nodesThatAre("maintenance"), nodesThatAre("critical")];
   if (inMaintenance !== "") return `${instance} is in maintenance mode on ${inMaintenance}.`;
   if (failing !== "") return `${instance} fails a health check on ${failing}.`;
+  const [warning, notReady] = [nodesThatAre("warning"), nodesThatAre("not-ready")];
+  if (warning !== "") return `${instance} has a check that warns on ${warning}, so it may be a replica.`;
+  if (notReady !== "") return `${instance} is on a Nomad client that is not ready: ${notReady}.`;
   if (all.length > 0) return `no healthy instance has the tag "${tag}". Its tags: ${tagsOf(all)}.`;
   if (tag?.includes(".")) return `it has no instance. If ${tag}.${service} is a DNS name, the policy needs --subnets.`;
   return namespace === undefined
@@ -45,19 +48,17 @@ export function validZonesText(context: TargetContext): string {
 }
 
 /** `selected` has the instance of each place, in the same order. */
-export function warningTexts(target: Located, selected: readonly Instance[]): string[] {
-  const hasSeveralPrimaries = hasPrimaryTag(target.selector) && hostsOf(target).length > 1;
-  const several = hasSeveralPrimaries
-    ? `${primariesText(target)}. IBRL prefers the nodes that are close to any of these hosts.`
-    : severalZonesText(target, selected);
+export function warningTexts(target: Located, selected: readonly Instance[], isForOneHost: boolean): string[] {
+  const hosts = hostsOf(target.places);
+  const several =
+    isForOneHost && hosts.length > 1
+      ? `${hostsText(target.selector, hosts)} IBRL prefers the nodes that are close to any of these hosts.`
+      : severalZonesText(target, selected);
   return [several, unknownAddressText(target, selected)].flatMap((text) => text ?? []);
 }
 
-/** Returns a sentence without its full stop. */
-export function primariesText(target: Located): string {
-  const { service, tag } = parseSelector(target.selector);
-  const hosts = hostsOf(target);
-  return `The service "${service}" has the tag "${tag}" on ${hosts.length} hosts: ${listOf(hosts, MAX_LISTED_PRIMARIES)}`;
+export function hostsText(selector: string, hosts: readonly string[]): string {
+  return `The service "${selectorName(selector)}" is on ${hosts.length} hosts: ${listOf(hosts, MAX_LISTED_HOSTS)}.`;
 }
 
 function severalZonesText({ selector, places }: Located, selected: readonly Instance[]): string | undefined {
@@ -89,7 +90,7 @@ function unknownAddressText({ selector }: Located, selected: readonly Instance[]
   );
 }
 
-function tagsOf(instances: readonly Instance[]): string {
+export function tagsOf(instances: readonly Instance[]): string {
   return listOf(instances.flatMap(({ tags = [] }) => tags)) || "none";
 }
 

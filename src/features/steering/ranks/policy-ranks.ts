@@ -8,19 +8,18 @@ import { isDnsName } from "../../../policy/file/service-selector.js";
 import type { Instances } from "../../placement/targets/instance.js";
 import { locateTargets } from "../../placement/targets/locate.js";
 import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
-import { hasPrimaryTag } from "../../placement/targets/primaries.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks, type RankRound } from "./held-ranks.js";
 import { lend } from "./loans/lenders.js";
 import type { Loan } from "./loans/loans.js";
+import { isForOneHost, secondHostProblems, withoutReplicas } from "./primary-guard.js";
 import { RANK, type Rank, type RankedClient, type RankScope, type Side, SIDES } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
-import type { PolicyHistory } from "./target-history.js";
-import type { TargetState } from "./target-moves.js";
+import type { TargetMoves, TargetState } from "./target-moves.js";
 
 /** The limit for a target in the status, which has to fit into one KV value. Readers look a larger one up. */
 const MAX_PUBLISHED_PLACES = 16;
@@ -52,7 +51,7 @@ export class PolicyRanks {
   constructor(
     private readonly policy: string,
     private readonly registries: Registries,
-    private readonly history: PolicyHistory,
+    private readonly moves: TargetMoves,
   ) {
     this.held = new HeldRanks(policy);
   }
@@ -65,7 +64,7 @@ export class PolicyRanks {
   /** Returns undefined while the target is missing, or has a second primary. */
   target(monoMs: number): TargetState | undefined {
     if (this.#isTargetMissing) return undefined;
-    return { ...this.history.moves.state(monoMs), ...(this.#dnsName && { dnsName: this.#dnsName }) };
+    return { ...this.moves.state(monoMs), ...(this.#dnsName && { dnsName: this.#dnsName }) };
   }
 
   /**
@@ -92,13 +91,8 @@ export class PolicyRanks {
     return this.held.confirmsLowRank(client) ? RANK.next : undefined;
   }
 
-  /** `putAtMs` is the time at which the policy was last stored. Rejects with WasmPolicyError. */
-  async update(
-    policies: Policies & { spawn: Evaluator },
-    putAtMs: number,
-    view: RoundView,
-    signal: AbortSignal,
-  ): Promise<RankStatus> {
+  /** Rejects with WasmPolicyError. */
+  async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
     const { policy, held } = this;
     const { atMs, nowMs, nodes, warned, failing, sites } = view;
     const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
@@ -112,19 +106,18 @@ export class PolicyRanks {
     const status: Omit<RankStatus, "warnings"> = {
       policy,
       hash,
-      ...(selectorsOf(policies).some(hasPrimaryTag) && { putAtMs }),
       hasBothSides,
       ...(published.length > 0 && { targets: published }),
     };
-    const primaries = this.history.primaries.review(targets, putAtMs);
+    const secondHosts = secondHostProblems(policy, policies, targets);
     const lending = { ...view, policy, clients, outsiders, targets };
     const round: RankRound = { clients, monoMs: atMs, failing, lend: (standingOf) => lend(lending, standingOf) };
-    this.#isTargetMissing = missing.length > 0 || primaries.problems.length > 0;
+    this.#isTargetMissing = missing.length > 0 || secondHosts.length > 0;
     if (this.#isTargetMissing) {
       // The ranks are frozen. Without the target, the policy's other terms would decide, and could lead jobs away from it.
       held.keep(round, warned);
-      if (primaries.problems.length > 0)
-        return { ...status, hasSecondPrimary: true, problem: primaries.problems.join(" "), warnings: [] };
+      if (secondHosts.length > 0)
+        return { ...status, hasSecondPrimary: true, problem: secondHosts.join(" "), warnings: [] };
       if (targets.filter(({ isBeingLocated }) => isBeingLocated).length === missing.length)
         return {
           ...status,
@@ -137,20 +130,21 @@ export class PolicyRanks {
     const services = servicesOf(targets);
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
     // Failovers are detected from the registered instances. Their locations would also change with the measurements.
-    const isFailover = this.history.moves.observe(instances, atMs, nowMs);
+    const isFailover = this.moves.observe(instances, atMs, nowMs);
     this.#dnsName = dnsNameOf(instances);
     held.update(round, standingsOf(decision, warned), isFailover);
-    const ofTargets = [...targets.flatMap((target) => target.warnings), ...primaries.warnings];
+    const ofTargets = targets.flatMap((target) => target.warnings);
     const warnings = noMatch ? [noMatch] : [...ofTargets, ...held.warnings(clients)];
-    // A `policy put` that accepts several primaries changes the ranks, but not the hash.
-    const pendingClients = this.#countPending(`${hash}/${status.putAtMs}`, view.clients);
+    const pendingClients = this.#countPending(hash, view.clients);
     return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
 
   async #findTargets(policies: Policies, { nodes, sites, hosts }: RoundView, signal: AbortSignal) {
     try {
-      const instances = await lookUpInstances(this.registries, selectorsOf(policies), { signal });
-      const targets = locateTargets(await hosts.measure(instances), { nodes, sites });
+      const found = await lookUpInstances(this.registries, selectorsOf(policies), { signal });
+      const instances = withoutReplicas(found, this.moves);
+      const context = { nodes, sites, isForOneHost: (selector: string) => isForOneHost(selector, policies) };
+      const targets = locateTargets(await hosts.measure(instances), context);
       return { instances, targets, missing: problemsOf(targets) };
     } catch (error) {
       if (!(error instanceof AgentError) || signal.aborted) throw error;

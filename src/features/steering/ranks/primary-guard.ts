@@ -1,51 +1,50 @@
-/** Notices when a target that should have one primary has several, as after a split brain. It does no I/O. */
-import * as json from "../../../base/json/json-fields.js";
+/** Keeps the ranks from following a replica, or a stale primary as after a split brain. It does no I/O. */
+import type { Policies } from "../../../policy/decide.js";
+import { SEVERAL_HOSTS_TAG } from "../../../policy/file/policy-fields.js";
 import { parseSelector } from "../../../policy/file/service-selector.js";
-import { hasPrimaryTag, hostsOf } from "../../placement/targets/primaries.js";
-import type { Target } from "../../placement/targets/target.js";
-import { primariesText } from "../../placement/targets/wording.js";
+import type { Instance, Instances } from "../../placement/targets/instance.js";
+import { hostsOf, meansOneHost } from "../../placement/targets/primaries.js";
+import { selectorsOf, type Target } from "../../placement/targets/target.js";
+import { hostsText } from "../../placement/targets/wording.js";
+import type { TargetMoves } from "./target-moves.js";
 
-type Expectation = ReturnType<typeof expectation.read>;
-/** What the leader found when it first saw a healthy host after the `policy put` at `putAtMs`. */
-export const expectation = json.object({ selector: json.text, putAtMs: json.time, isSingle: json.boolean });
-
-export class PrimaryGuard {
-  /**
-   * Each is decided once for each `policy put`. If every round decided, an active/active pair would freeze for good after
-   * one host's restart.
-   */
-  expectations: readonly Expectation[] = [];
-
-  /** Returns a problem for each target with an unexpected second primary, and a warning for each with an accepted one. */
-  review(targets: readonly Target[], putAtMs: number): Record<"problems" | "warnings", string[]> {
-    const kept = this.expectations.filter((one) => one.putAtMs === putAtMs);
-    const problems: string[] = [];
-    const warnings: string[] = [];
-    for (const target of targets.filter(({ selector }) => hasPrimaryTag(selector))) {
-      const { selector } = target;
-      const count = hostsOf(target).length;
-      const expected = kept.find((one) => one.selector === selector);
-      if (expected === undefined && count > 0) kept.push({ selector, putAtMs, isSingle: count === 1 });
-      if (count < 2) continue;
-      if (expected?.isSingle) problems.push(frozenText(target));
-      else warnings.push(acceptedText(target));
-    }
-    this.expectations = kept;
-    return { problems, warnings };
-  }
-}
-
-function frozenText(target: Target): string {
-  return (
-    `${primariesText(target)}. The ranks are frozen, and may still favour the old primary. ` +
-    "Remove that host's tag. To accept several primaries, repeat `hypercore policy put`."
+/**
+ * Without a tag, only a warning tells a replica from the primary. The last replica is alone once the primary has been
+ * deregistered, so an instance that warns counts only on the host where the target already is.
+ */
+export function withoutReplicas(found: Instances, moves: Pick<TargetMoves, "nodesOf">): Instances {
+  return new Map(
+    [...found].map(([selector, instances]) => {
+      const known = parseSelector(selector).tag === undefined ? moves.nodesOf(selector) : undefined;
+      const review = (one: Instance): Instance =>
+        one.hasOwnWarning && known?.includes(one.node) === false
+          ? { ...one, unusable: one.unusable ?? "warning" }
+          : one;
+      return [selector, instances.map(review)];
+    }),
   );
 }
 
-function acceptedText({ selector }: Target): string {
-  return (
-    `The policy accepts several hosts with the tag "${parseSelector(selector).tag}", ` +
-    "so IBRL keeps updating the ranks even if an old primary still has that tag. " +
-    "If that is not intended, repeat `hypercore policy put` once only one host has the tag."
-  );
+/** The ranked policy decides for the services that it names, and the cluster policy for the others. */
+export function isForOneHost(selector: string, policies: Policies): boolean {
+  return meansOneHost(selector, (isOwn(selector, policies) ? policies.spawn : policies.cluster)?.policy);
+}
+
+/** Returns a problem for each target that belongs on one host, and has several. `name` is that of the ranked policy. */
+export function secondHostProblems(name: string, policies: Policies, targets: readonly Target[]): string[] {
+  return targets.flatMap(({ selector, places }) => {
+    const hosts = hostsOf(places);
+    if (hosts.length < 2 || !isForOneHost(selector, policies)) return [];
+    const acceptAll = isOwn(selector, policies)
+      ? `run \`hypercore policy put ${name} --several-hosts\``
+      : `add the tag ${SEVERAL_HOSTS_TAG} to the cluster policy`;
+    return (
+      `${hostsText(selector, hosts)} The ranks are frozen, and may favour a stale host. ` +
+      `Remove the stale instance or tag. If all are intended, ${acceptAll}.`
+    );
+  });
+}
+
+function isOwn(selector: string, { spawn }: Policies): boolean {
+  return selectorsOf({ spawn }).includes(selector);
 }

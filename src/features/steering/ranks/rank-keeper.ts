@@ -42,13 +42,13 @@ const SHARED_POOL_WARNING =
 export interface RankKeeperDeps {
   /** The names and patterns in --nomad-policies. */
   names: readonly string[];
-  policies: Pick<NamedPolicies, "open" | "putAtMs" | "close" | "storedNames">;
+  policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
   failingClients: FailingClients;
   consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes" | "members" | "nodeEntry">;
   nomad: LoansDeps["nomad"];
-  userJobs: Pick<NomadUserJobs, "serviceInstances" | "failedUpdates">;
+  userJobs: Pick<NomadUserJobs, "serviceInstances" | "clientsOutside" | "failedUpdates">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;
   cache?: ClusterCache;
@@ -284,7 +284,7 @@ export class RankKeeper {
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
       const ranks =
         this.#ranks.get(policy) ?? new PolicyRanks(policy, { dns: this.#dns, ...this.deps }, history.of(policy));
-      const status = await ranks.update(policies, this.deps.policies.putAtMs(policy), view, signal);
+      const status = await ranks.update(policies, view, signal);
       this.#ranks.set(policy, ranks);
       return status;
     } catch (error) {

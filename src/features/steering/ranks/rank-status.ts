@@ -11,11 +11,6 @@ const rankStatus = json.object({
   isAlsoListed: json.lenient(json.boolean),
   /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
   hash: json.lenient(json.string),
-  /**
-   * The time of the last `policy put` that the leader has seen, if the target has a primary's tag. A repeated put keeps
-   * the hash, but decides anew whether several primaries are accepted. Release 0.12 does not report it.
-   */
-  putAtMs: json.lenient(json.time),
   /** Nomad has yet to show this many clients' first rank by that version of the policy. */
   pendingClients: json.lenient(json.number),
   /** The policy has selectors, and this says whether a client matches them. Release 0.7 does not report it. */

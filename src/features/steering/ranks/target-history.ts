@@ -1,6 +1,6 @@
 /**
- * Keeps what the leader has seen of each policy's targets, and stores it in Consul KV for the next leader. The value has
- * its own key, because a leader of release 0.12 drops what it does not know from the others. The ranks never depend on it.
+ * Keeps where each policy's targets were and when they moved, and stores that in Consul KV for the next leader. Without
+ * the value, a leader takes the first places that it finds: it misses a failover, and accepts a lone instance that warns.
  */
 import type { Logger } from "pino";
 import { type ConsulApi, ConsulError } from "../../../agents/consul/api.js";
@@ -9,20 +9,14 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { errorMessage } from "../../../runtime/error-message.js";
 import type { DnsNames } from "../../placement/targets/ways/dns-name.js";
-import { expectation, PrimaryGuard } from "./primary-guard.js";
 import { storedMoves, TargetMoves } from "./target-moves.js";
 
 type Entry = ReturnType<typeof entry.read>;
-const entry = json.object({ policy: json.text, moves: json.optional(storedMoves), primaries: json.array(expectation) });
+const entry = json.object({ policy: json.text, moves: storedMoves });
 const storedHistory = json.property("policies", json.validItems(entry));
 
 export function targetHistoryKey(datacenter: string): string {
   return `${placementPrefix(datacenter)}target-history`;
-}
-
-export interface PolicyHistory {
-  moves: TargetMoves;
-  primaries: PrimaryGuard;
 }
 
 export interface TargetHistoryDeps {
@@ -35,7 +29,7 @@ export interface TargetHistoryDeps {
 
 /** An instance lasts for one term as the leader. It outlasts a failed round, which often comes with a failover. */
 export class TargetHistory {
-  readonly #byPolicy = new Map<string, PolicyHistory>();
+  readonly #byPolicy = new Map<string, TargetMoves>();
   /** The entries in Consul as JSON, or undefined until they have been read. */
   #stored: string | undefined;
   #isWriting = false;
@@ -43,8 +37,8 @@ export class TargetHistory {
 
   constructor(private readonly deps: TargetHistoryDeps) {}
 
-  of(policy: string): PolicyHistory {
-    const history = this.#byPolicy.get(policy) ?? { moves: new TargetMoves(), primaries: new PrimaryGuard() };
+  of(policy: string): TargetMoves {
+    const history = this.#byPolicy.get(policy) ?? new TargetMoves();
     this.#byPolicy.set(policy, history);
     return history;
   }
@@ -60,10 +54,8 @@ export class TargetHistory {
     if (this.#stored !== undefined) return;
     try {
       const { value } = await consul.kvGet(targetHistoryKey(datacenter), { signal });
-      for (const { policy, moves, primaries } of json.parse(value?.value, storedHistory) ?? []) {
-        this.of(policy).primaries.expectations = primaries;
-        if (moves === undefined) continue;
-        this.of(policy).moves.restore(moves, clock.monoMs(), clock.nowMs());
+      for (const { policy, moves } of json.parse(value?.value, storedHistory) ?? []) {
+        this.of(policy).restore(moves, clock.monoMs(), clock.nowMs());
         for (const { selector, places } of moves.targets) dns.resumeFrom(selector, places);
       }
       this.#stored = value === null ? serialize([]) : Buffer.from(value.value).toString();
@@ -96,9 +88,8 @@ export class TargetHistory {
 
   #entries(): Entry[] {
     return [...this.#byPolicy].flatMap(([policy, history]) => {
-      const moves = history.moves.toStored();
-      const primaries = history.primaries.expectations;
-      return moves === undefined && primaries.length === 0 ? [] : { policy, ...(moves && { moves }), primaries };
+      const moves = history.toStored();
+      return moves === undefined ? [] : { policy, moves };
     });
   }
 
@@ -108,6 +99,7 @@ export class TargetHistory {
   }
 }
 
-function serialize(policies: readonly Entry[]): string {
-  return JSON.stringify({ policies });
+/** A leader of release 0.13 drops an entry that lacks `primaries`. */
+function serialize(entries: readonly Entry[]): string {
+  return JSON.stringify({ policies: entries.map((one) => ({ ...one, primaries: [] })) });
 }

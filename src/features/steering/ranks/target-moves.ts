@@ -78,6 +78,11 @@ export class TargetMoves {
     return { id: this.#id, isFollowedQuickly: monoMs - last.monoMs < QUICK_FOR_MS };
   }
 
+  /** Returns the nodes on which the target has been since its last move, or undefined if it was never seen. */
+  nodesOf(selector: string): string[] | undefined {
+    return this.#placesBySelector.get(selector)?.map(({ node }) => node);
+  }
+
   /** Returns what the next leader needs, or undefined if there is nothing to store. */
   toStored(): StoredMoves | undefined {
     const targets = [...this.#placesBySelector]

@@ -15,21 +15,23 @@ export async function instancesInConsul(
   options: ReadOptions,
 ): Promise<Instance[]> {
   const { value: all } = await readServiceInstances(consul, service, `service:read on "${service}"`, options);
-  const owners = await findAddressOwners(consul, new Set(all.flatMap((one) => foreignAddressOf(one) ?? [])), options);
-  // Some databases have no tag for the primary, and mark their replicas with a check that warns.
-  const hasPassing = all.some((one) => hasTag(one, tag) && failureOf(one) === undefined && !one.hasOwnWarning);
+  const owners = await findAddressOwners(consul, all, options);
+  // Some databases have no tag for the primary, and mark their replicas with a check that warns. A failed primary is
+  // still registered, so an instance that warns is no replica only if it is alone.
+  const hasRivals = all.filter((one) => hasTag(one, tag)).length > 1;
   return all.map((one): Instance => {
     const { node, nodeAddress, nodeZone, tags, meta, serviceZone, hasOwnWarning } = one;
-    const unusable = failureOf(one) ?? (hasPassing && hasOwnWarning && hasTag(one, tag) ? "warning" : undefined);
+    const unusable = failureOf(one) ?? (hasRivals && hasOwnWarning && hasTag(one, tag) ? "warning" : undefined);
+    const facts = { tags, unusable, hasOwnWarning };
     const ownZone = meta["zone"] || serviceZone;
     const address = foreignAddressOf(one);
     const owner = owners.get(address ?? "");
     // The label of a node with another address says nothing about the instance.
     const isAtNode = address === nodeAddress;
     if (owner === undefined)
-      return { node, tags, unusable, zone: ownZone || nodeZone, unknownAddress: isAtNode ? undefined : address };
+      return { node, ...facts, zone: ownZone || nodeZone, unknownAddress: isAtNode ? undefined : address };
     const zone = ownZone || owner.zone || (isAtNode ? nodeZone : undefined);
-    return { node: owner.node, tags, unusable, zone, address };
+    return { node: owner.node, ...facts, zone, address };
   });
 }
 

@@ -13,12 +13,18 @@ export function foreignAddressOf({ node, nodeId, nodeAddress, address }: Service
   return isNodeName || (hasAgent && used === nodeAddress) ? undefined : used;
 }
 
-/** Maps each address that exactly one member has to that member and its zone label. Rejects with ConsulError. */
-export async function findAddressOwners(consul: MemberReads, addresses: ReadonlySet<string>, options: ReadOptions) {
+/** Maps each foreign address that exactly one member has to that member and its zone label. Rejects with ConsulError. */
+export async function findAddressOwners(
+  consul: MemberReads,
+  instances: readonly ServiceInstance[],
+  options: ReadOptions,
+) {
+  const addresses = new Set(instances.flatMap((one) => foreignAddressOf(one) ?? []));
+  const datacenter = instances[0]?.datacenter ?? "";
   const owners = new Map<string, { node: string; zone: string | undefined }>();
   const members = addresses.size === 0 ? [] : await readMembers(consul, options);
   for (const address of addresses) {
-    const matching = members.filter((member) => member.address === address);
+    const matching = members.filter((member) => member.address === address || isNameOf(member, address, datacenter));
     // A replaced host stays on the list for days, and its successor can have the same address.
     const alive = matching.filter(({ status }) => status === "alive");
     const [owner, ...others] = alive.length > 0 ? alive : matching;
@@ -27,6 +33,12 @@ export async function findAddressOwners(consul: MemberReads, addresses: Readonly
     owners.set(address, { node: owner.name, zone: entry?.nodeZone });
   }
   return owners;
+}
+
+/** The first label alone is not enough, because db.example.com need not be the member `db`. */
+function isNameOf({ name }: Member, address: string, datacenter: string): boolean {
+  const wanted = address.toLowerCase().replace(/\.$/, "");
+  return [name, `${name}.node.consul`, `${name}.node.${datacenter}.consul`].some((one) => one.toLowerCase() === wanted);
 }
 
 /**

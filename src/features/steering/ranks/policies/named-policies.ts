@@ -37,21 +37,13 @@ export class NamedPolicies {
   async open(name: string, options?: ReadOptions): Promise<Evaluator> {
     const record = await this.#readRecord(name, options);
     const before = this.#open.get(name);
-    if (before !== undefined && before.record?.hash === record?.hash) {
-      before.record = record;
-      return before.evaluator;
-    }
+    if (before !== undefined && before.record?.hash === record?.hash) return before.evaluator;
     const bytes = record === undefined ? readShipped(name) : await this.#readStored(name, record.hash, options);
     const opened = openPolicy(bytes, name, this.deps.wasm, true);
     if (!opened.ok) throw unusable(name, `is not valid: ${opened.problems.map(problemText).join("; ")}`);
     this.#open.set(name, { evaluator: opened.evaluator, record });
     await before?.evaluator.close?.();
     return opened.evaluator;
-  }
-
-  /** Returns the Unix time at which an open policy was last stored, or 0 for a shipped one. */
-  putAtMs(name: string): number {
-    return this.#open.get(name)?.record?.putAtMs ?? 0;
   }
 
   /** Rejects with ConsulError. */

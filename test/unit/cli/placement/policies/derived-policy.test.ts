@@ -4,10 +4,16 @@ import {
   likePolicy,
   nearPolicy,
   parseAmong,
+  withHostChoice,
 } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { parseNear } from "../../../../../src/cli/placement/policies/near-flag.js";
-import { rejectMisreadName, rejectSecondNear } from "../../../../../src/cli/placement/policies/near-target.js";
+import {
+  rejectMisreadName,
+  rejectSecondNear,
+  rejectSeveralHosts,
+} from "../../../../../src/cli/placement/policies/near-target.js";
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
+import type { Instance } from "../../../../../src/features/placement/targets/instance.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
@@ -85,6 +91,49 @@ describe("rejectMisreadName", () => {
     await expect(check("primary.a_b", "other")).resolves.toBeUndefined();
     const services = () => Promise.reject(new ConsulError("permission", "health.service", "denied"));
     await expect(rejectMisreadName("p", { service: "a_b", tag: "v1.2" }, { services })).resolves.toBeUndefined();
+  });
+});
+
+describe("rejectSeveralHosts", () => {
+  const check = (near: string, ...instances: Instance[]) =>
+    rejectSeveralHosts(parseNear(near, {}), {
+      services: async (names) => new Map(names.map((one) => [one, instances])),
+    });
+  const [writer, reader] = [
+    { node: "sql-7", tags: ["rw"] },
+    { node: "sql-9", tags: ["ro"] },
+  ];
+
+  test("names the hosts, the tags and the flag", async () => {
+    await expect(check("ledger", writer, reader)).rejects.toThrow(
+      'The service "ledger" is on 2 hosts: sql-7, sql-9. If one is the primary, add its tag, as in --near TAG.ledger. ' +
+        "The service's tags: ro, rw. If jobs may run near any of these hosts, add --several-hosts.",
+    );
+    await expect(check("rw.ledger", writer, { ...writer, node: "sql-8" })).rejects.toThrow(/stale.*--several-hosts/);
+  });
+
+  test("counts only the hosts of usable instances with the tag, and accepts a service that it cannot read", async () => {
+    const stale = { node: "sql-8", tags: ["rw"], unusable: "not-ready" as const };
+    await expect(check("rw.ledger", writer, writer, reader, stale)).resolves.toBeUndefined();
+    const services = () => Promise.reject(new ConsulError("permission", "health.service", "denied"));
+    await expect(rejectSeveralHosts({ service: "ledger" }, { services })).resolves.toBeUndefined();
+  });
+});
+
+describe("withHostChoice", () => {
+  const edited = { ...fileNear("ledger"), description: "edited", tags: ["team:a", "ibrl:one-host"] };
+  const bytes = Buffer.from(JSON.stringify(edited));
+
+  test("replaces only the other choice, and keeps the bytes if there is nothing to change", () => {
+    const several = withHostChoice("near-pg", bytes, true);
+    expect(JSON.parse(String(several))).toEqual({ ...edited, tags: ["team:a", "ibrl:several-hosts"] });
+    expect(JSON.parse(String(withHostChoice("near-pg", several, false)))).toEqual(edited);
+    expect(withHostChoice("near-pg", bytes, false)).toBe(bytes);
+  });
+
+  test("refuses a policy without a service", () => {
+    const dns = nearPolicy("p", { service: "db.example.com", subnets: ["a=10.0.1.0/24"] });
+    expect(() => withHostChoice("p", dns, true)).toThrow("--several-hosts: p has no service as its target.");
   });
 });
 
@@ -169,26 +218,19 @@ describe("awaitRanks", () => {
     await expect(put(cluster, status, "a.pg")).rejects.toThrow("failed update of the system job logs");
   });
 
-  test.each([
-    [{}, "release 0.7, which ignores --among"],
-    [{ hasMatch: false, warnings: ["No match."] }, "No match. To correct --among, repeat the command with --force."],
-  ])("with --among and the status %j, fails at once", async (fields, reason) => {
-    const value = Buffer.from(JSON.stringify({ ranks: [{ policy: "p", hash: "h", ...fields }] }));
+  test("fails at once if no client matches --among", async () => {
+    const ranks = [{ policy: "p", hash: "h", hasMatch: false, warnings: ["No match."] }];
+    const value = Buffer.from(JSON.stringify({ ranks }));
     const stored = { eligibility: async () => [{ name: "ibrl/v1/placement/dc1/mover", value }] };
-    const waiting = awaitRanks(
-      { stored, clock: twoZones().time, onProgress: () => {} },
-      { name: "p", hash: "h", among: "meta.a=b" },
-    );
-    await expect(waiting).rejects.toThrow(reason);
+    const waiting = awaitRanks({ stored, clock: twoZones().time, onProgress: () => {} }, { name: "p", hash: "h" });
+    await expect(waiting).rejects.toThrow("No match. To correct --among, repeat the command with --force.");
   });
 
   test.each([
     ["There is no placement leader", undefined],
     ["to --nomad-policies on each controller", [{ policy: "far-*" }]],
     ["at most 16", [{ policy: "near-*", problem: "at most 16" }]],
-    // This literal is the error of release 0.9. Do not update it with a rewording.
-    ["does not support --subnets", [{ policy: "near-pg", problem: "is not valid: traffic[0].subnets: unknown field" }]],
-    ["release 0.6", [{ policy: "near-pg" }]],
+    ["has not confirmed that it uses the policy", [{ policy: "near-pg", hash: "another" }]],
   ])("gives up: %s", async (reason, status) => {
     await expect(put(twoZones(), status && (() => status), "a.pg")).rejects.toThrow(reason);
   });

@@ -34,6 +34,9 @@ describe("an instance's address", () => {
   test.each([
     [{ address: "10.0.0.2" }, "db/b"],
     [{ address: "10.0.0.2", meta: { zone: "c" } }, "db/c"],
+    [{ address: "db" }, "db/b"],
+    [{ address: "DB.node.consul." }, "db/b"],
+    [{ address: "db.node.west.consul", datacenter: "West" }, "db/b"],
     [{ address: "10.0.0.3" }, "restarting/"],
     [{ address: "", nodeId: "", nodeAddress: "10.0.0.2" }, "db/b"],
     [{ address: "", nodeId: "", nodeAddress: "orders.example.com" }, "server/a"],
@@ -45,7 +48,7 @@ describe("an instance's address", () => {
     expect(await locate(fields)).toEqual({ places: [place], warnings: [] });
   });
 
-  test.each(["10.0.0.4", "10.9.9.9", "orders.example.com"])(
+  test.each(["10.0.0.4", "10.9.9.9", "db.example.com", "db.node.east.consul"])(
     "%s leaves it at its node, with a warning",
     async (address) => {
       expect(await locate({ address })).toEqual({ places: ["server/a"], warnings: [expect.stringContaining(address)] });

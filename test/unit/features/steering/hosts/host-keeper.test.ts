@@ -2,7 +2,7 @@ import { jest } from "@jest/globals";
 import type { MemberStatus } from "../../../../../src/agents/consul/api.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
 import { awaitRanks } from "../../../../../src/cli/placement/policies/await-ranks.js";
-import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
+import { nearPolicy, withHostChoice } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import type { RankKeeper } from "../../../../../src/features/steering/ranks/rank-keeper.js";
 import { MissingReader } from "../../../../../src/sidecar/view/missing-reader.js";
 import { consulRead } from "../../../../harness/consul-reads.js";
@@ -48,7 +48,7 @@ class WithDatabaseHosts extends RankedCluster {
     this.databases.map(({ status = "alive" }, i) => ({ name: `db-${i}`, address: "", status }));
 
   async start(seconds = 60): Promise<this> {
-    const policy = nearPolicy("near-pg", { service: "pg", tag: "primary" }, []);
+    const policy = withHostChoice("near-pg", nearPolicy("near-pg", { service: "pg", tag: "primary" }), true);
     await this.store("near-pg", JSON.parse(Buffer.from(policy).toString()) as object);
     this.keeper = this.lead("near-pg");
     Object.assign(this.kv, { members: this.members });

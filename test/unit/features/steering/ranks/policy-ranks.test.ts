@@ -1,5 +1,5 @@
 import { ConsulError } from "../../../../../src/agents/consul/api.js";
-import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
+import { nearPolicy, withHostChoice } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import type { ServiceFields } from "../../../../../src/policy/file/service-selector.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 
@@ -8,14 +8,15 @@ const PRIMARY = { service: "postgres", tag: "primary" };
 const SETTLE_MS = 90_000;
 
 /** Each of three zones has two nodes. The first zone has the primary, and the others have a replica each. */
-async function rankedNear(target: ServiceFields, last: HostSpec = {}) {
+async function rankedNear(target: ServiceFields, last: HostSpec = {}, isSeveral = false) {
   const cluster = new RankedCluster(
     ["a", "b", "c"].flatMap((zone) => [
       { zone, datacenter: zone, runsDatabase: true, tags: [zone === "a" ? "Primary" : "replica"] },
       { zone, datacenter: zone, ...(zone === "c" && last) },
     ]),
   );
-  await cluster.store(NAME, JSON.parse(Buffer.from(nearPolicy(NAME, target)).toString()) as object);
+  const bytes = withHostChoice(NAME, nearPolicy(NAME, target), isSeveral);
+  await cluster.store(NAME, JSON.parse(Buffer.from(bytes).toString()) as object);
   const keeper = cluster.lead("near-*");
   const settled = async () => {
     await cluster.time.pass(SETTLE_MS);
@@ -69,7 +70,7 @@ describe("PolicyRanks", () => {
   });
 
   test("names the tags of a service that runs in several zones", async () => {
-    const { settled, status } = await rankedNear({ service: "postgres" });
+    const { settled, status } = await rankedNear({ service: "postgres" }, {}, true);
     expect(await settled()).toBe("111111");
     expect(status()?.warnings[0]).toMatch(/several zones \(a, b, c\).*TAG\.postgres\. Its tags: Primary, replica\./);
   });

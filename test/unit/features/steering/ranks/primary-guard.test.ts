@@ -1,144 +1,194 @@
-import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
+import type { ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import { nearPolicy, withHostChoice } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { repeatedPutNote } from "../../../../../src/cli/placement/policies/repeated-put.js";
-import { awaitRanks } from "../../../../../src/cli/placement/policies/await-ranks.js";
-import { leaderLockKey } from "../../../../../src/features/placement/leader/leader-lock.js";
+import { storePolicy } from "../../../../../src/features/placement/policies/policy-requests.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { MAX_REASON_LENGTH } from "../../../../../src/features/steering/notices/stored-notices.js";
-import type { ServiceFields } from "../../../../../src/policy/file/service-selector.js";
-import { storePolicy } from "../../../../../src/features/placement/policies/policy-requests.js";
-import { policyHash } from "../../../../../src/policy/stored-policy.js";
+import { secondHostProblems } from "../../../../../src/features/steering/ranks/primary-guard.js";
+import { targetHistoryKey } from "../../../../../src/features/steering/ranks/target-history.js";
+import { formatSelector, type ServiceFields } from "../../../../../src/policy/file/service-selector.js";
+import { evaluator } from "../../../../harness/candidates.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
 import { identity } from "../../../../harness/records.js";
 
 const NAME = "near-cache";
 
-/** Each of three zones has two nodes. `primaries` are the indexes of the hosts that have the tag when it is stored. */
-async function ranked(primaries: number[], fields: Partial<ServiceFields> = {}) {
+/** Each of three zones has two nodes. The policy is a new one from --near. */
+async function ranked(fields: Partial<ServiceFields> = {}) {
   const target = { service: "cache", tag: "master", ...fields };
   const bytes = nearPolicy(NAME, target);
-  const cluster = new RankedCluster("aabbcc".split("").map((zone) => ({ zone, datacenter: zone, runsDatabase: true })));
+  const cluster = new RankedCluster("aabbcc".split("").map((zone) => ({ zone, datacenter: zone })));
   let keeper = cluster.lead("near-*");
-  const stored = {
-    ...storedRecordsInConsul(cluster.kv),
-    eligibility: async () => [
-      { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ ranks: keeper.status() })) },
-    ],
-  };
-  const put = async () => {
+  const put = (content = bytes) => {
     const deps = { consul: cluster.kv, self: { identity: identity(1) }, clock: cluster.time, wasm: {} };
-    await storePolicy(deps, { name: NAME, bytes, putBy: "test" });
-    return { name: NAME, hash: policyHash(bytes), putAtMs: cluster.time.nowMs() };
+    return storePolicy(deps, { name: NAME, bytes: content, putBy: "test" });
   };
-  const tag = async (hosts: number[]) => {
-    for (const i of cluster.hosts.keys())
-      cluster.change(i, { tags: [hosts.includes(i) ? (target.tag ?? "") : "replica"] });
+  const settled = async () => {
     await cluster.time.pass(90_000);
     return cluster.ranks(NAME);
   };
   await put();
-  await tag(primaries);
   return {
     cluster,
-    stored,
+    bytes,
     put,
-    tag,
-    note: (content = bytes) => repeatedPutNote(NAME, content, stored),
+    settled,
+    /** Registers the target on the hosts with these indexes. */
+    runOn: (...hosts: number[]) => {
+      for (const i of cluster.hosts.keys())
+        cluster.change(i, { runsDatabase: hosts.includes(i), tags: [target.tag ?? []].flat() });
+      return settled();
+    },
     keeper: () => keeper,
     status: () => keeper.status()[0],
     elect: () => void (keeper = cluster.lead("near-*")),
   };
 }
 
-describe("a second primary", () => {
-  test.each<Partial<ServiceFields>>([
-    { tag: "primary" },
-    { tag: "Master" },
-    { tag: "active" },
-    { tag: "leader", provider: "nomad" },
-  ])("freezes the ranks near %j, until one is left", async (fields) => {
-    const { cluster, keeper, tag, status } = await ranked([0], fields);
-    const writes = cluster.writes;
-    expect([await tag([0, 2]), cluster.writes, keeper().targetOf(NAME)]).toEqual(["113333", writes, undefined]);
-    expect(status()).toMatchObject({ hasSecondPrimary: true, warnings: [] });
-    expect(status()?.problem).toMatch(/on 2 hosts: node-1, node-3\. .*may still favour the old primary/);
-    const ranksForMoves = keeper()
-      .current()
-      ?.map(({ ranks }) => ranks.get(NAME) ?? "-");
-    expect(ranksForMoves?.join("")).toBe("11----");
-    expect([await tag([2]), status()?.problem]).toEqual(["331133", undefined]);
-    expect(keeper().targetOf(NAME)?.isFollowedQuickly).toBe(true);
+describe("an instance that warns", () => {
+  const passes = (node: string) => ({ node, tags: ["master"] });
+  const warns = (node: string) => ({ ...passes(node), hasOwnWarning: true as const });
+  const fails = (node: string) => ({ ...passes(node), checks: [{ id: "role", status: "critical" as const }] });
+  async function withPrimary(tag?: string) {
+    const lab = await ranked({ tag });
+    const register = (...instances: Partial<ServiceInstance>[]) => {
+      lab.cluster.external = instances;
+      return lab.settled();
+    };
+    expect(await register(passes("node-2"), warns("node-4"), warns("node-5"))).toBe("113333");
+    return { ...lab, register };
+  }
+
+  test("does not stand in for a primary that is down, and is followed once it passes", async () => {
+    const { cluster, register, status } = await withPrimary();
+    const { writes } = cluster;
+    expect([await register(fails("node-2"), warns("node-4"), warns("node-5")), cluster.writes]).toEqual([
+      "113333",
+      writes,
+    ]);
+    expect(status()?.problem).toContain("fails a health check on node-2");
+    expect(await register(warns("node-4"), warns("node-5"))).toBe("113333");
+    expect(status()?.problem).toContain("has a check that warns on node-4, node-5");
+    expect(await register(fails("node-2"), warns("node-4"), passes("node-5"))).toBe("333311");
   });
 
-  test("stays frozen under a new leader, also if neither host was the primary before", async () => {
-    const { tag, status, elect } = await ranked([0]);
-    await tag([2, 4]);
+  test("does not take a target without a tag to another host, even if it is alone and the leader is new", async () => {
+    const { register, status, elect } = await withPrimary();
+    expect(await register(warns("node-4"))).toBe("113333");
     elect();
-    expect([await tag([2, 4]), status()?.hasSecondPrimary]).toEqual(["113333", true]);
+    expect(await register(warns("node-4"))).toBe("113333");
+    expect(status()?.problem).toContain("has a check that warns on node-4, so it may be a replica");
+    expect([await register(warns("node-2")), status()?.problem]).toEqual(["113333", undefined]);
+  });
+
+  test("is followed if it alone has the tag", async () => {
+    const { register } = await withPrimary("master");
+    expect(await register(warns("node-4"))).toBe("331133");
+  });
+});
+
+describe("a second host", () => {
+  test.each<Partial<ServiceFields>>([{ tag: "primary" }, { tag: "rw" }, { tag: undefined }, { provider: "nomad" }])(
+    "freezes the ranks near %j, until one is left",
+    async (fields) => {
+      const { cluster, keeper, runOn, status } = await ranked(fields);
+      await runOn(0);
+      const writes = cluster.writes;
+      expect([await runOn(0, 2), cluster.writes, keeper().targetOf(NAME)]).toEqual(["113333", writes, undefined]);
+      expect(status()).toMatchObject({ hasSecondPrimary: true, warnings: [] });
+      expect(status()?.problem).toMatch(
+        /is on 2 hosts: node-1, node-3\. .*Remove the stale instance.*`hypercore policy put near-cache --several-hosts`/,
+      );
+      const ranksForMoves = keeper()
+        .current()
+        ?.map(({ ranks }) => ranks.get(NAME) ?? "-");
+      expect(ranksForMoves?.join("")).toBe("11----");
+      expect([await runOn(2), status()?.problem]).toEqual(["331133", undefined]);
+      expect(keeper().targetOf(NAME)?.isFollowedQuickly).toBe(true);
+    },
+  );
+
+  test("is accepted neither by the first put, nor by another, nor by a new leader", async () => {
+    const { put, runOn, status, elect } = await ranked();
+    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual(["555555", true]);
+    await put();
+    elect();
+    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual(["555555", true]);
+  });
+
+  test("is accepted with --several-hosts, and no longer with --no-several-hosts", async () => {
+    const { bytes, put, runOn, status } = await ranked();
+    await put(withHostChoice(NAME, bytes, true));
+    expect([await runOn(0, 2), status()?.problem]).toEqual(["111133", undefined]);
+    await put(withHostChoice(NAME, bytes, false));
+    expect([await runOn(0, 4), status()?.hasSecondPrimary]).toEqual(["111133", true]);
   });
 
   test("is neither a dead host that keeps its tag, nor another instance on the same host", async () => {
-    const { cluster, tag, status } = await ranked([0]);
+    const { cluster, runOn, status } = await ranked();
     cluster.external = [
       { node: "node-3", tags: ["master"], checks: [{ id: "redis", status: "critical" }] },
       { node: "node-1", tags: ["master"] },
     ];
-    expect([await tag([0]), status()?.problem, status()?.warnings]).toEqual(["113333", undefined, []]);
+    expect([await runOn(0), status()?.problem, status()?.warnings]).toEqual(["113333", undefined, []]);
   });
 
-  test("does not concern another tag", async () => {
-    const { tag, status } = await ranked([0], { tag: "read" });
-    expect([await tag([0, 2]), status()?.problem]).toEqual(["111133", undefined]);
-  });
-
-  test("is judged from the first healthy host of a policy that was stored without any", async () => {
-    const { tag, status } = await ranked([]);
-    await tag([0]);
-    expect([await tag([0, 2]), status()?.hasSecondPrimary]).toEqual(["113333", true]);
-  });
-
-  test("is accepted for good if it was there when the policy was stored, until a put finds one host", async () => {
-    const { put, tag, status, elect } = await ranked([0, 2]);
-    await tag([0]);
-    elect();
-    expect([await tag([0, 2]), status()?.problem]).toEqual(["111133", undefined]);
-    await tag([0]);
-    await put();
-    await tag([0]);
-    expect([await tag([0, 2]), status()?.hasSecondPrimary]).toEqual(["113333", true]);
-  });
-
-  test("is accepted by another put, which warns and waits for the new ranks", async () => {
-    const { cluster, stored, put, tag, note } = await ranked([0]);
-    await tag([0, 2]);
-    expect(await note()).toMatch(
-      /^warning: The ranks of near-cache were frozen because its target service has a second primary\./,
-    );
-    const progress: string[] = [];
-    const done = awaitRanks({ stored, clock: cluster.time, onProgress: (text) => progress.push(text) }, await put());
-    const result = done.then((warnings) => ({ warnings, ranks: cluster.ranks(NAME) }));
-    await cluster.time.pass(120_000);
-    expect(await result).toEqual({
-      ranks: "111133",
-      warnings: [
-        'The service "cache" has the tag "master" on 2 hosts: node-1, node-3. IBRL prefers the nodes that are close to any of these hosts.',
-        expect.stringContaining('The policy accepts several hosts with the tag "master"'),
-      ],
-    });
-    expect(progress.join()).not.toContain("frozen");
+  test("is not a disconnected client in Nomad's registry, but can be one that drains", async () => {
+    const { cluster, runOn, status } = await ranked({ provider: "nomad" });
+    cluster.change(0, { isDrained: true });
+    expect((await runOn(0)).slice(1)).toBe("12222");
+    cluster.change(0, { isDown: true });
+    await runOn(0);
+    expect(status()?.problem).toContain("is on a Nomad client that is not ready: node-1.");
+    expect([(await runOn(0, 4)).slice(1), status()?.problem]).toEqual(["33311", undefined]);
   });
 
   test("leaves room for the advice in a notice, however many hosts there are", async () => {
-    const { cluster, tag, status } = await ranked([0], { service: "s".repeat(63) });
+    const { cluster, runOn, status } = await ranked({ service: "s".repeat(63) });
     cluster.external = "abcdefghij".split("").map((letter) => ({ node: letter.repeat(60), tags: ["master"] }));
-    await tag([0]);
+    await runOn(0);
     expect(status()?.problem).toContain("on 11 hosts");
     expect(status()?.problem?.length).toBeLessThanOrEqual(MAX_REASON_LENGTH);
   });
 });
 
+describe("secondHostProblems", () => {
+  const near = (target: ServiceFields, ...tags: string[]) => evaluator({ tags, rules: { links: [target] } });
+  const problems = (target: ServiceFields, policies: Parameters<typeof secondHostProblems>[1]) => {
+    const places = ["kv-3", "kv-8"].map((node) => ({ node, how: "sidecar" as const, standIns: [] }));
+    return secondHostProblems(NAME, policies, [{ selector: formatSelector(target), places, warnings: [] }]);
+  };
+  const [vault, proxy] = [{ service: "vault", tag: "Active" }, { service: "proxy" }];
+
+  test("goes by the service's tag if the policy makes no choice", () => {
+    expect(problems(vault, { spawn: near(vault) })).toHaveLength(1);
+    expect(problems(proxy, { spawn: near(proxy) })).toEqual([]);
+  });
+
+  test("applies a choice only to the target of the policy that makes it", () => {
+    expect(problems(proxy, { cluster: near(proxy), spawn: near(vault, "ibrl:one-host") })).toEqual([]);
+    const traffic = [{ ...proxy, share: 1 }];
+    const spawn = evaluator({ tags: ["ibrl:one-host"], traffic, rules: { links: [vault] } });
+    expect(problems(proxy, { spawn })).toEqual([]);
+    expect(problems(vault, { cluster: near(vault), spawn: near(proxy, "ibrl:several-hosts") })).toEqual([
+      expect.stringContaining("add the tag ibrl:several-hosts to the cluster policy"),
+    ]);
+  });
+});
+
+test("the stored history has the list without which release 0.13 drops an entry", async () => {
+  const { cluster, runOn } = await ranked();
+  await runOn(0);
+  const { value } = await cluster.kv.kvGet(targetHistoryKey("dc1"));
+  expect(JSON.parse(Buffer.from(value?.value ?? []).toString())).toMatchObject({ policies: [{ primaries: [] }] });
+});
+
 test("a repeated put says that nothing has changed, but only of the same content", async () => {
-  const { note, stored } = await ranked([0]);
-  expect(await note()).toBe("The policy near-cache was already stored, and is unchanged.");
-  expect(await note(nearPolicy(NAME, { service: "other" }))).toBeUndefined();
+  const { cluster, bytes } = await ranked();
+  const stored = storedRecordsInConsul(cluster.kv);
+  expect(await repeatedPutNote(NAME, bytes, stored)).toBe(
+    "The policy near-cache was already stored, and is unchanged.",
+  );
+  expect(await repeatedPutNote(NAME, nearPolicy(NAME, { service: "other" }), stored)).toBeUndefined();
   expect(await repeatedPutNote("near-new", nearPolicy("near-new", { service: "cache" }), stored)).toBeUndefined();
 });

@@ -70,7 +70,8 @@ describe("TargetHistory", () => {
 
   test("takes another selector for no failover", async () => {
     const { cluster, store, ranksAfterSeconds } = await ranked();
-    await store({ service: "postgres", tag: "replica" });
+    cluster.change(2, { tags: ["standby"] });
+    await store({ service: "postgres", tag: "standby" });
     const next = cluster.lead("near-*");
     expect(await ranksAfterSeconds(20)).toBe("113333");
     expect(next.targetOf(NAME)?.isFollowedQuickly).toBe(false);

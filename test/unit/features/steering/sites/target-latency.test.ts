@@ -1,4 +1,4 @@
-import { nearPolicy } from "../../../../../src/cli/placement/policies/derived-policy.js";
+import { nearPolicy, withHostChoice } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
 import { targetLatencyUs } from "../../../../../src/features/steering/sites/target-latency.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
@@ -32,7 +32,8 @@ describe("targetLatencyUs", () => {
   test.each([1_400, 1_900])("gives rank 1 to all hosts of a service, if two are %i µs apart", async (us) => {
     const cluster = new RankedCluster(["a", "a", "b", "c"].map((zone) => ({ zone, runsDatabase: zone !== "c" })));
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: us, p50Us: us } : { minUs: 30_000, p50Us: 30_000 });
-    await cluster.store("near", JSON.parse(Buffer.from(nearPolicy("near", { service: "db" })).toString()) as object);
+    const policy = withHostChoice("near", nearPolicy("near", { service: "db" }), true);
+    await cluster.store("near", JSON.parse(Buffer.from(policy).toString()) as object);
     cluster.lead("near");
     await cluster.time.pass(100_000);
     expect(cluster.ranks("near")).toBe("1113");

@@ -1,4 +1,5 @@
 import { nearPolicy, withZoneRule } from "../../../../../src/cli/placement/policies/derived-policy.js";
+import { fetchStoredPolicy } from "../../../../../src/cli/placement/policies/policy-source.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
 
@@ -108,7 +109,8 @@ describe("the zone rule", () => {
     expect(await ranks()).toBe("1111");
     expect(warnings()).toEqual([expect.stringContaining("`hypercore policy put near-pg --prefer-zone`")]);
 
-    const changed = parse(await withZoneRule(NAME, storedRecordsInConsul(cluster.kv)));
+    const { bytes } = await fetchStoredPolicy(NAME, storedRecordsInConsul(cluster.kv));
+    const changed = parse(withZoneRule(NAME, bytes));
     expect(changed).toEqual({ ...older, tags: ["team:a", "ibrl:prefer-zone"] });
     await cluster.store(NAME, changed);
     expect(await ranks()).toBe("1133");
@@ -117,7 +119,8 @@ describe("the zone rule", () => {
 
   test("cannot be turned on for a policy without a target", async () => {
     const stored = storedRecordsInConsul(new RankedCluster([]).kv);
-    await expect(withZoneRule("cost-optimized", stored)).rejects.toThrow("does not score the latency to a target");
+    const { bytes } = await fetchStoredPolicy("cost-optimized", stored);
+    expect(() => withZoneRule("cost-optimized", bytes)).toThrow("does not score the latency to a target");
   });
 });
 
