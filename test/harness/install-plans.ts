@@ -116,6 +116,7 @@ export function planned(
   const details = {
     differs: { sidecar: true, controller: true },
     isNewProgram: false,
+    changesAccess: false,
     newKeyFile: undefined,
     nodeJsDownloads: [],
     nowMs: 0,

@@ -10,6 +10,7 @@ import { printable } from "../terminal/printable.js";
 import { listingText } from "./views/listing.js";
 import { adviceText, leftoversText, problemsText, progressText } from "./views/outcome.js";
 import { planText } from "./views/plan.js";
+import { hasNewRules } from "./apply/access.js";
 import { type ApplyOptions, applyPlan } from "./apply/apply.js";
 import type { Problem } from "./apply/problems.js";
 import { isReverted, revertUpdate } from "./apply/revert.js";
@@ -59,7 +60,8 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     ];
     const newKeyFile = planWithNewKey && defaultOperatorFile();
     const changes = await compareJobs(connections, shown, packed, missing);
-    const details = { ...changes, nodeJsDownloads: missing, newKeyFile, nowMs: Date.now() };
+    const changesAccess = await hasNewRules(connections, shown);
+    const details = { ...changes, changesAccess, nodeJsDownloads: missing, newKeyFile, nowMs: Date.now() };
     output.log(`${planText(shown, details, stdoutTableOptions().columns)}\n`);
     if (flags.output !== undefined) {
       const jobs = jobFilesOf(shown, [...shown.choices.downloads, ...(await packAll())]);

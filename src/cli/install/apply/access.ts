@@ -6,6 +6,16 @@ import type { Tokens } from "../stored-secrets.js";
 
 const DESCRIPTION = "Created by hypercore install, and deleted by hypercore uninstall";
 
+/** Returns true if grantAccess() would give a policy other rules. Rejects with ConsulError or NomadError. */
+export async function hasNewRules({ consulAdmin, nomad }: Connections, { rights }: Plan): Promise<boolean> {
+  for (const { name, rules } of rights.consul) {
+    const id = (await consulAdmin.policies()).find((policy) => policy.name === name)?.id;
+    if (id === undefined || (await consulAdmin.policyRules(id)) !== rules) return true;
+  }
+  for (const { name, rules } of rights.nomad) if ((await nomad.policy(name))?.rules !== rules) return true;
+  return false;
+}
+
 /** Returns the tokens that the tasks need. Rejects with ConsulError or NomadError. */
 export async function grantAccess(connections: Connections, { rights, survey }: Plan): Promise<Tokens> {
   const { consulAdmin, nomad } = connections;

@@ -6,9 +6,8 @@ import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { JobVersion } from "../../../agents/nomad/admin/jobs.js";
 import { systemClock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
-import { installedFiles } from "../plan/installed.js";
 import { CONTROLLER_JOB, INSTALL_ID_META, SIDECAR_JOB } from "../names.js";
-import { type Plan, planInstall } from "../plan/plan.js";
+import { type Plan, planStoredInstall } from "../plan/plan.js";
 import { readRecord, writeRecord } from "../record.js";
 import { purgeJob } from "./purge-job.js";
 import { itemsNamedBy } from "../stored-secrets.js";
@@ -89,21 +88,8 @@ async function hasItsFiles(nomad: NomadAdmin, job: JobVersion): Promise<boolean>
 }
 
 /** Gives the ACL policies the rules of the restored choices, and returns the plan of those choices. */
-async function restoreAccess(
-  connections: Connections,
-  { installId, release, choices: failedChoices }: Plan,
-): Promise<Plan> {
-  const survey = await surveyCluster(connections);
-  const files = installedFiles(survey);
-  const choices = survey.record?.choices ?? failedChoices;
-  const plan = planInstall({
-    survey,
-    installId,
-    release,
-    choices,
-    files,
-    consulCa: files.get("consul_ca"),
-  });
+async function restoreAccess(connections: Connections, failed: Plan): Promise<Plan> {
+  const plan = planStoredInstall(await surveyCluster(connections), failed);
   await grantAccess(connections, plan);
   await tellStatusLine(connections, plan);
   return plan;

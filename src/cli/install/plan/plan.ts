@@ -9,6 +9,7 @@ import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
 import { type ClientSelection, clientsWithoutDeployments, selectClients } from "./clients.js";
+import { installedFiles } from "./installed.js";
 import { type Rights, rightsOf, type VolumeTask } from "./rights.js";
 import { planSecrets, type SecretsPlan } from "./secrets.js";
 import {
@@ -151,6 +152,13 @@ export function planInstall({ survey, installId, release, choices, files, consul
     rebootsNeedInstall:
       survey.nomadHasAcls && usesDynamicVolumes(survey, choices) && !nomadHas("evaluateJobPermission", nomadVersion),
   };
+}
+
+/** Plans the install that the last run has stored. Throws like planInstall(). */
+export function planStoredInstall(survey: Survey, { installId, release, choices }: Plan): Plan {
+  const files = installedFiles(survey);
+  const stored = { choices: survey.record?.choices ?? choices, files, consulCa: files.get("consul_ca") };
+  return planInstall({ survey, installId, release, ...stored });
 }
 
 /** Returns which keys the sidecars will trust. The mode `open` trusts no key, so the install then checks the pins. */

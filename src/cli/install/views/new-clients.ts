@@ -9,7 +9,6 @@ export function newClientLines(plan: Plan) {
     joinText(plan),
     createVolumesText(plan),
     prerequisitesText(plan),
-    ...obstacleLines(plan),
     plan.rebootsNeedInstall &&
       `With ACLs and Nomad before ${NOMAD_SINCE.evaluateJobPermission}, ` +
         "you must run `hypercore install` again when a client comes back after being down.",
@@ -52,7 +51,7 @@ function prerequisitesText({ choices, listeners, survey }: Plan): string {
   return `Each client needs ${listText(needs)}.`;
 }
 
-function obstacleLines({ knownObstacles }: Plan): string[] {
+export function obstacleLines({ knownObstacles }: Plan): string[] {
   if (knownObstacles.length === 0) return [];
   return [
     ...knownObstacles.map(

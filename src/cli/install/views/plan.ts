@@ -1,13 +1,13 @@
-/** Words the plan of `hypercore install`. It shows no file's content and no token. */
-import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
+/**
+ * Words the plan of `hypercore install`. It shows no file's content and no token. The plan of an update leaves out the
+ * lines that describe the existing install too, but repeats every warning about the cluster.
+ */
 import { listText } from "../../../base/text/figure-text.js";
 import { storedCertificates } from "../../../features/watchdog/stored-certificates.js";
 import { installedRelease, runsUploadOf } from "../plan/installed.js";
-import { CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";
+import { JOB_OF_ROLE, type TokenRole } from "../names.js";
 import { NODE_JS } from "../node-js.js";
-import { clientsWithoutDeployments } from "../plan/clients.js";
-import { otherJobs } from "../plan/other-jobs.js";
-import type { Plan } from "../plan/plan.js";
+import { type Plan, planStoredInstall } from "../plan/plan.js";
 import { portConflicts } from "../plan/ports.js";
 import { FILE_ITEMS, nameOf } from "../plan/settings.js";
 import { pluralize } from "../../terminal/format-values.js";
@@ -15,8 +15,8 @@ import { execAdvice, loopbackRisks } from "../plan/agent-advice.js";
 import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason, someNames } from "../plan/some-names.js";
-import { newClientLines } from "./new-clients.js";
-import { wayBackText } from "./outcome.js";
+import { newClientLines, obstacleLines } from "./new-clients.js";
+import { interfaceRisks, otherRisks, portRisks, systemJobRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";
 
 export interface PlanDetails {
@@ -24,6 +24,8 @@ export interface PlanDetails {
   differs: Readonly<Record<TokenRole, boolean>>;
   /** The sidecars that run now have another program. */
   isNewProgram: boolean;
+  /** True if an ACL policy gets other rules, as a new release can require. */
+  changesAccess: boolean;
   /** The command must download Node.js for these architectures. Only then can it compare the programs. */
   nodeJsDownloads: readonly string[];
   /** The command will create an operator key in this file. */
@@ -31,36 +33,62 @@ export interface PlanDetails {
   nowMs: number;
 }
 
+type Line = string | false;
+/** Returns the lines that the function gives for the plan, and not for the existing install. */
+type NewLines = (linesOf: (plan: Plan) => Line[]) => Line[];
+
 export function planText(plan: Plan, details: PlanDetails, columns: number): string {
   return sectionsText(planSections(plan, details), columns);
 }
 
 function planSections(plan: Plan, details: PlanDetails) {
   const leftOut = plan.clients.leftOut.map(({ client, reason }) => ({ name: client.name, reason }));
+  const ifNew = newLinesOf(plan);
   return {
     Cluster: [clusterLine(plan)],
     Release: [releaseLine(plan)],
-    Jobs: jobLines(plan, details),
+    Changes: changeLines(plan),
+    Jobs: jobLines(plan, details, ifNew),
     "Left out": [...byReason(leftOut).map(([reason, names]) => `${names}: ${reason}`), ...execAdvice(plan)],
-    Program: programLines(plan, details),
-    Joining: newClientLines(plan),
+    Program: [
+      ...buildLines(plan, details),
+      ...(workOf(plan, details).uploads > 0 ? sourceLines(plan) : ifNew(sourceLines)),
+    ],
+    Joining: [...ifNew(newClientLines), ...obstacleLines(plan)],
     Memory: memoryLines(plan),
-    Disk: diskLines(plan),
+    Disk: ifNew(diskLines),
     Time: timeLines(plan, workOf(plan, details)),
     Settings: [...settingLines(plan, details), ...zoneLines(plan)],
     TLS: certificateLines(plan, details),
-    Changes: changeLines(plan),
-    Access: accessLines(plan),
+    Access: [...(details.changesAccess ? accessLines(plan) : ifNew(accessLines)), ...unservedLines(plan)],
     Risks: [
       ...loopbackRisks(plan),
-      ...tokenRisks(plan),
-      ...portRisks(plan),
+      ...(details.changesAccess ? tokenRisks(plan) : ifNew(tokenRisks)),
+      ...portConflicts(plan).map(({ text }) => text),
+      ...ifNew(portRisks),
       ...interfaceRisks(plan),
       ...systemJobRisks(plan),
       ...updateRisks(plan),
-      ...otherRisks(plan),
+      ...ifNew(otherRisks),
     ],
   };
+}
+
+function newLinesOf(plan: Plan): NewLines {
+  const existing = plan.survey.ownsSidecarJob ? existingInstall(plan) : undefined;
+  return (linesOf) => {
+    const known = existing === undefined ? [] : linesOf(existing);
+    return linesOf(plan).filter((line) => !known.includes(line));
+  };
+}
+
+/** Returns undefined if this release refuses a stored setting, which the run's flags must have corrected. */
+function existingInstall(plan: Plan): Plan | undefined {
+  try {
+    return planStoredInstall(plan.survey, plan);
+  } catch {
+    return undefined;
+  }
 }
 
 function clusterLine({ survey, nomadVersion }: Plan): string {
@@ -91,46 +119,52 @@ function workOf(plan: Plan, { differs, isNewProgram, nodeJsDownloads }: PlanDeta
   };
 }
 
-function jobLines(plan: Plan, details: PlanDetails) {
-  const { survey, clients, listeners, controllers, volumeTask, maxParallel } = plan;
+function jobLines(plan: Plan, details: PlanDetails, ifNew: NewLines): Line[] {
+  const { survey, controllers, volumeTask, maxParallel } = plan;
   const { differs, nodeJsDownloads } = details;
   const unchanged = nodeJsDownloads.length === 0 ? "unchanged" : "updated if the program differs";
-  const change = (exists: boolean, isChanged: boolean) => (exists ? (isChanged ? "updated" : unchanged) : "new");
-  const distinct = (values: readonly string[]) => listText([...new Set(values)].sort());
+  const jobLine = (role: TokenRole, exists: boolean, contentOf: (plan: Plan) => string) => {
+    const [content] = exists ? ifNew((one) => [contentOf(one)]) : [contentOf(plan)];
+    const change = exists ? (differs[role] ? "updated" : unchanged) : "new";
+    return `${JOB_OF_ROLE[role]} (${change})${content ? `: ${content}` : ""}.`;
+  };
+  const { restarts } = workOf(plan, details);
   const added = countWithoutSidecar(plan);
+  return [
+    jobLine("sidecar", survey.ownsSidecarJob, sidecarJobContent),
+    (controllers > 0 || volumeTask !== "none") && jobLine("controller", survey.ownsControllerJob, controllerJobContent),
+    survey.ownsSidecarJob && added > 0 && `The run starts a sidecar on ${pluralize(added, "client")} without one.`,
+    restarts > 0 && `The update restarts ${pluralize(restarts, "sidecar")}, ${maxParallel} at a time.`,
+    plan.endsPlacement && "The controllers stop, and all ranks are removed.",
+  ];
+}
+
+function sidecarJobContent({ choices, clients: { wanted }, listeners }: Plan): string {
+  const distinct = (values: readonly string[]) => listText([...new Set(values)].sort());
   const ports = Object.entries(listeners.ports).map(([name, port]) =>
     name === "probe" ? `${port} (probes)` : `${port}`,
   );
+  return (
+    `a sidecar with ${choices.sidecarMemoryMb} MB of memory on ${pluralize(wanted.length, "client")} ` +
+    `in ${distinct(wanted.map(({ datacenter }) => datacenter))}, ` +
+    `node pool ${distinct(wanted.map(({ pool }) => pool))}. Ports ${listText(ports)}`
+  );
+}
+
+function controllerJobContent({ controllers, volumeTask }: Plan): string {
   const tasks = [
     controllers > 0 && `${pluralize(controllers, "controller")} with 384 MB of memory each`,
     volumeTask !== "none" &&
       `a helper task with 128 MB that starts the sidecar on rebooted ${volumeTask === "creates" ? "and new " : ""}clients`,
-  ].filter((text) => text !== false);
-  return [
-    `${SIDECAR_JOB} (${change(survey.ownsSidecarJob, differs.sidecar)}): ` +
-      `a sidecar with ${plan.choices.sidecarMemoryMb} MB of memory on ${pluralize(clients.wanted.length, "client")}` +
-      (survey.sidecarJob !== undefined && added > 0 ? ` (${added} without one so far)` : "") +
-      ` in ${distinct(clients.wanted.map(({ datacenter }) => datacenter))}, ` +
-      `node pool ${distinct(clients.wanted.map(({ pool }) => pool))}. Ports ${listText(ports)}.`,
-    tasks.length > 0 &&
-      `${CONTROLLER_JOB} (${change(survey.ownsControllerJob, differs.controller)}): ${listText(tasks)}.`,
-    workOf(plan, details).restarts > 0 && `An update restarts ${pluralize(maxParallel, "sidecar")} at a time.`,
-    controllers === 0 &&
-      survey.record?.choices?.hasPlacement === true &&
-      "The controllers stop, and all ranks are removed.",
   ];
+  return listText(tasks.filter((text) => text !== false));
 }
 
-function programLines(
-  { survey, release, choices: { downloads } }: Plan,
-  { isNewProgram, nodeJsDownloads }: PlanDetails,
-) {
-  const source =
-    downloads.length === 0
-      ? "This version will be uploaded to each client that does not have it yet."
-      : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must stay available.`;
+function buildLines({ survey, release }: Plan, { isNewProgram, nodeJsDownloads }: PlanDetails): Line[] {
   return [
-    isNewProgram && "This build differs from the one that is currently running.",
+    isNewProgram &&
+      installedRelease(survey) === release &&
+      "This build differs from the one that is currently running.",
     nodeJsDownloads.length > 0 &&
       `The command will download Node.js ${NODE_JS.version} for ${listText(nodeJsDownloads)} ` +
         "from the npm registry, and verify its checksum. " +
@@ -138,7 +172,14 @@ function programLines(
           ? "If the download fails, the install continues only if this machine's " +
             "Node.js is identical to the one that the clients already run."
           : "If the download fails, the clients get this machine's Node.js, provided that they can run it."),
-    source,
+  ];
+}
+
+function sourceLines({ choices: { downloads } }: Plan): Line[] {
+  return [
+    downloads.length === 0
+      ? "This version will be uploaded to each client that does not have it yet."
+      : `Each new allocation downloads ${listText(downloads.map(({ url }) => url))}, so that address must stay available.`,
     downloads.some(({ url }) => /^s3:\/\/[^./:]+\//i.test(url)) &&
       "Nomad treats the name after s3:// as a host name. " +
         "If it is a bucket name, use s3::https://BUCKET.s3.REGION.amazonaws.com/FILE.",
@@ -186,7 +227,7 @@ function certificateLines({ tasks }: Plan, { nowMs }: PlanDetails): string[] {
   });
 }
 
-function accessLines({ survey, choices, parsed, controllers, volumeTask, unservedNamespaces }: Plan) {
+function accessLines({ survey, choices, parsed, controllers, volumeTask }: Plan) {
   if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all permissions."];
   const namespaces = [...new Set([survey.namespace, ...choices.followNamespaces])];
   return [
@@ -196,113 +237,16 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask, unserve
       "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. " +
         "Nomad has no narrower permissions, so they can also drain any client, and run or stop any job " +
         `in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
-    unservedNamespaces.length > 0 &&
-      `Jobs in ${listText(unservedNamespaces)} have opted in to automatic moves, ` +
-        "but IBRL will not move them unless you add --follow-namespace.",
     volumeTask !== "none" &&
       `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}` +
         (volumeTask === "creates" ? ", and create volumes." : "."),
   ];
 }
 
-function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Plan) {
-  const { consulHasAcls, nomadHasAcls, namespace } = survey;
-  const hasSecrets = consulHasAcls || tasks.sidecar.files.size > 0;
-  const rights = nomadHas("privateWorkloadIdentities", nomadVersion)
-    ? "submit-job or alloc-exec"
-    : "read-job, which each sidecar has,";
+function unservedLines({ unservedNamespaces }: Plan): Line[] {
   return [
-    consulHasAcls &&
-      "All nodes share one Consul token, so each node can erase or replace the measurements and public keys of the others.",
-    nomadHasAcls &&
-      controllers > 0 &&
-      "The controllers' tokens are exposed to root on any client where Nomad places a controller, " +
-        `and to anyone with ${rights} in the namespace ${namespace}. ` +
-        "To install without controllers, add --no-placement.",
-    !nomadHasAcls && hasSecrets && "Nomad has no ACLs, so anyone who can reach its API can read the tokens and files.",
-    nomadHasAcls &&
-      volumeTask === "creates" &&
-      !nomadHas("safeVolumeCreation", nomadVersion) &&
-      `Before Nomad ${NOMAD_SINCE.safeVolumeCreation}, ` +
-        "the permission to create volumes can be used to gain root on every client (CVE-2026-7474).",
-  ];
-}
-
-function portRisks(plan: Plan): string[] {
-  const { grpc, http } = plan.listeners.ports;
-  return [
-    ...portConflicts(plan).map(({ text }) => text),
-    `Any future job that uses the static port ${grpc} or ${http} will conflict with the sidecars. ` +
-      "To change the sidecars' ports, use --grpc-port and --http-port.",
-  ];
-}
-
-function interfaceRisks({ survey, clients }: Plan): string[] {
-  const consulAddresses = new Map(survey.consulNodes.map(({ node, address }) => [node, address]));
-  const affected = clients.wanted.flatMap(({ name, consulNode = "", jobAddresses }) => {
-    const address = consulAddresses.get(consulNode);
-    const differs = address !== undefined && jobAddresses.length > 0 && !jobAddresses.includes(address);
-    return differs ? { name, example: `${jobAddresses[0]} instead of ${address}` } : [];
-  });
-  const [first] = affected;
-  if (first === undefined) return [];
-  return [
-    `On ${someNames(affected.map(({ name }) => name))}, ` +
-      `Nomad assigns jobs a different IP address than the one Consul uses, such as ${first.example}. ` +
-      "IBRL measures only the interface that Consul uses. If jobs use a different interface, IBRL may move them to a " +
-      "client where their interface is broken.",
-  ];
-}
-
-/** A client without a sidecar gets a rank too. */
-function systemJobRisks(plan: Plan): string[] {
-  const { survey, controllers, parsed } = plan;
-  const writesMetadata = controllers > 0 || parsed.nomadMetadata;
-  const hasDeployments = survey.serverVersions.some((version) => nomadHas("systemDeployments", version));
-  const jobs = otherJobs(plan, survey.clients, ({ needsAutoRevert }) => needsAutoRevert);
-  if (!writesMetadata || !hasDeployments || jobs.length === 0) return [];
-  return [
-    `Set auto_revert = true in the update block of the system ${jobs.length === 1 ? "job" : "jobs"} ${listText(jobs)}. ` +
-      "IBRL writes to the clients' metadata, and each write makes Nomad roll out a failed update to more clients.",
-  ];
-}
-
-function updateRisks(plan: Plan): string[] {
-  const { survey, choices } = plan;
-  if (survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
-  const advice = `Keep this command running: it reverts the update if all new sidecars fail. ${wayBackText(plan)}`;
-  if (survey.hasFailedDeployment)
-    return [
-      `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ${advice}`,
-      "To restore Nomad's own protection, run `nomad system gc` after an update has replaced all sidecars. " +
-        "That command also deletes the finished allocations of your other jobs.",
-    ];
-  const since = NOMAD_SINCE.systemDeployments;
-  const old = clientsWithoutDeployments(survey, choices).map(({ name }) => name);
-  if (old.length === 0 || !survey.serverVersions.every((version) => nomadHas("systemDeployments", version)))
-    return [`Before Nomad ${since}, a bad update reaches every client. ${advice}`];
-  return [
-    `Nomad will not stop a bad update, because it is older than ${since} on ${someNames(old)}. ${advice}`,
-    "To restore Nomad's own protection, upgrade each such client or make it ineligible, even if it has no sidecar.",
-  ];
-}
-
-function otherRisks({ survey, choices, parsed, controllers }: Plan) {
-  return [
-    choices.state === "sticky" &&
-      "The node keys are not stored on a host volume. " +
-        "A key can be lost when its client is drained, and can be read with `nomad alloc fs`. " +
-        "For production, first give each client the host volume hypercore-ibrl-state.",
-    parsed.beaconEvents &&
-      "--beacon-events greatly increases Consul's gossip traffic, " +
-        "and that traffic continues even after you uninstall IBRL.",
-    parsed.countTraffic &&
-      "The traffic meter needs the net_admin capability, which each client must allow for the exec driver.",
-    controllers > 0 &&
-      parsed.placement.eligibility === "on" &&
-      "The controllers will mark clients with a bad network as ineligible.",
-    controllers > 0 &&
-      survey.otherPlacers.length > 0 &&
-      "Your other sidecars with --enable-placement must use the same --nomad-policies.",
+    unservedNamespaces.length > 0 &&
+      `Jobs in ${listText(unservedNamespaces)} have opted in to automatic moves, ` +
+        "but IBRL will not move them unless you add --follow-namespace.",
   ];
 }

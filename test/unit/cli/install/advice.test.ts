@@ -49,12 +49,12 @@ describe("planText: new clients", () => {
     expect(text).toMatch(/can reuse the node name of a removed machine.*--set allow-name-reuse=false/);
   });
 
-  test("an update leaves the reuse of names off, and says how to turn it on", () => {
+  test("an update leaves the reuse of names off, and a plan that turns it off says how to turn it on", () => {
     const cluster = installed();
     const record = { ...cluster.record!, choices: { ...planned().choices, settings: {} } };
-    const { jobs, text } = planned({ ...cluster, record });
+    const { jobs } = planned({ ...cluster, record });
     expect(jobs.sidecar.variables).not.toContain("NAME_REUSE");
-    expect(text).toContain("--set allow-name-reuse=true");
+    expect(planned(cluster, { set: { "allow-name-reuse": "false" } }).text).toContain("--set allow-name-reuse=true");
     expect(planned({ ...cluster, record }, { set: { "allow-name-reuse": "true" } }).parsed.allowNameReuse).toBe(true);
   });
 });

@@ -6,7 +6,7 @@ import { SIDECAR_JOB, VARIABLES_OF_0_8 } from "../../../../src/cli/install/names
 import { programRefusals } from "../../../../src/cli/install/plan/refusals.js";
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import { SETTINGS } from "../../../../src/settings.js";
-import { client, DOWNLOAD, installed, onNomad, planned } from "../../../harness/install-plans.js";
+import { client, DOWNLOAD, type Flags, installed, onNomad, planned } from "../../../harness/install-plans.js";
 
 const set = { "consul-http-addr": "https://127.0.0.1:8501" };
 const manyClients = (length: number, version = "1.11.3") => ({
@@ -200,13 +200,13 @@ describe("planText", () => {
     { clients: 500, version: "1.10.5", atOnce: 1 },
   ])("$clients clients on Nomad $version are updated $atOnce at a time", ({ clients, version, atOnce }) => {
     const { text, jobs } = planned(installed(manyClients(clients, version)));
-    expect(text).toContain(`restarts ${atOnce} sidecar`);
+    expect(text).toContain(`restarts ${clients} sidecars, ${atOnce} at a time`);
     expect(jobs.sidecar.variables).toContain(`max_parallel = ${atOnce}\n`);
   });
 
   test("warns after a failed deployment, and then updates one client at a time", () => {
     const { text } = planned(installed({ ...manyClients(100), hasFailedDeployment: true }));
-    expect(text).toMatch(/restarts 1 sidecar.*will not stop a bad update.*nomad system gc/);
+    expect(text).toMatch(/, 1 at a time.*will not stop a bad update.*nomad system gc/);
   });
 
   test("estimates only a long run, and says how to go back on an old Nomad", () => {
@@ -222,13 +222,76 @@ describe("planText", () => {
     expect(text).toContain("The controllers may now move jobs in mail.");
   });
 
-  test("names a client that returns, a download of Node.js and the disk", () => {
+  test("names a client that returns, and a download of Node.js", () => {
     const { text } = planned(installed({}, { exclude: ["a"] }), {
       exclude: ["b"],
       details: { nodeJsDownloads: ["arm64"] },
     });
-    expect(text).toMatch(
-      /download Node.js [\d.]+ for arm64.*Each client needs about.*a will get a sidecar again.*b will no longer/,
+    expect(text).toMatch(/a will get a sidecar again.*b will no longer.*download Node.js [\d.]+ for arm64/);
+  });
+});
+
+describe("planText: an update", () => {
+  const cluster = { ...installed(), ownsControllerJob: true };
+
+  test("to a new release describes only the update", () => {
+    expect(planned(cluster, { release: "1.5.0", details: { isNewProgram: true } }).text).toMatch(
+      new RegExp(
+        "^Cluster .* Release 1.4.0 to 1.5.0 Jobs hypercore-ibrl \\(updated\\). hypercore-ibrl-controller \\(updated\\). " +
+          "The update restarts 3 sidecars, 1 at a time. Program This version will be uploaded [^.]*. Settings \\S+( \\S+=\\S+)*$",
+      ),
+    );
+  });
+
+  test.each<{ flags: Flags; shown: RegExp; hidden: string }>([
+    {
+      flags: { ports: { grpc: 8_100, http: undefined, probe: undefined } },
+      shown: /Ports 8100.*static port 8100/,
+      hidden: "Access",
+    },
+    {
+      flags: { followNamespaces: ["shop"] },
+      shown: /Access Controllers: .* default and shop/,
+      hidden: "Sidecars: write",
+    },
+    {
+      flags: { downloads: [DOWNLOAD], mayCreateVolumes: true },
+      shown: /downloads https.*automatically.*CVE/,
+      hidden: "share one",
+    },
+    {
+      flags: { details: { changesAccess: true } },
+      shown: /Access Sidecars: .*Controllers: .*share one Consul token/,
+      hidden: "Disk",
+    },
+  ])("with $flags shows what follows from that, and not $hidden", ({ flags, shown, hidden }) => {
+    const { text } = planned(cluster, flags);
+    expect(text).toMatch(shown);
+    expect(text).not.toContain(hidden);
+  });
+
+  test("that turns placement on describes the controllers and their risks", () => {
+    expect(planned(installed({}, { hasPlacement: false }), { hasPlacement: true }).text).toMatch(
+      /controller \(new\): 2 controllers.*can also drain any client.*exposed to root/,
+    );
+  });
+
+  test("repeats the warnings about the cluster, and counts the new clients", () => {
+    const registeredJobs = [
+      { namespace: "default", jobId: "logs", pool: "all", datacenters: ["*"], ports: [], needsAutoRevert: true },
+    ];
+    const clients = [...cluster.clients, client("d"), client("e", { hasExecDriver: false })];
+    expect(planned({ ...cluster, clients, registeredJobs, movingNamespaces: ["shop"] }).text).toMatch(
+      /a sidecar on 1 client without one.*Left out e: .*will not warn about.*Jobs in shop .*auto_revert .* logs/,
+    );
+  });
+
+  test("that corrects a stored setting which this release refuses shows the whole install", () => {
+    const { record } = installed();
+    const settings = { ...record!.choices!.settings, IBRL_BEACON_PRICE: "cheap" };
+    const broken = { ...cluster, record: { ...record!, choices: { ...record!.choices!, settings } } };
+    expect(planned(broken, { set: { "beacon-price": "0.1" } }).text).toMatch(
+      /from cheap to 0.1.*Each client needs about/,
     );
   });
 });
