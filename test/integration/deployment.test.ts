@@ -23,12 +23,14 @@ const NOBODY = 65_534;
 const INDEXES = [0, 1];
 /** With the default allow-name-reuse, a node with a new Consul agent would need no operator. */
 const FLAGS = `${CERTIFICATE_FLAGS} --url $URL --no-placement --set allow-name-reuse=false`;
+const CLIENT_MEMORY_MB = 1_000;
+const SLEEP = 'config {\ncommand = "/usr/bin/sleep"\nargs = ["600"]\n}';
 const ADOPT_ADVICE = "run `identity adopt` as root with that sidecar's program";
 
 describe("the job of an install", () => {
   const whyNot =
     whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(LAST_RELEASE) ?? missing("/usr/bin/python3", "jq", "curl", "nft");
-  const { step } = scenario(whyNot, TIMEOUT_MS);
+  const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
   let scratch: string;
   let lab: InstallLab;
 
@@ -54,7 +56,11 @@ describe("the job of an install", () => {
       mkdirSync(volume(index), { mode: 0o700 });
       chownSync(volume(index), NOBODY, NOBODY);
       const host_volume = [{ "hypercore-ibrl-state": [{ path: volume(index) }] }];
-      lab.clients[index] = { node_pool: index === 0 ? "default" : "other", host_volume };
+      lab.clients[index] = {
+        node_pool: index === 0 ? "default" : "other",
+        memory_total_mb: CLIENT_MEMORY_MB,
+        host_volume,
+      };
     }
     await lab.start();
   }, TIMEOUT_MS);
@@ -96,7 +102,7 @@ describe("the job of an install", () => {
   const startJob = () => lab.run("nomad job run -detach -json job.json");
 
   step("is refused over a job of its name that came from a job file, and changes nothing", async () => {
-    const task = 'task "sidecar" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["600"]\n}\n}';
+    const task = `task "sidecar" {\ndriver = "exec"\n${SLEEP}\n}`;
     await lab.run(`nomad job run -detach - <<END\njob "hypercore-ibrl" {\ntype = "system"\n${task}\n}\nEND`);
     const before = await lab.inventory();
     expect(await lab.refusal("install")).toMatch(/^Nothing was changed.*release 0\.13.*systemd service/);
@@ -105,21 +111,21 @@ describe("the job of an install", () => {
     await lab.run("nomad job stop -purge -detach hypercore-ibrl");
   });
 
-  step("does not evict a job of the lowest priority, unless its own priority is raised", async () => {
-    const task = 'task "t" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["600"]\n}\n}';
-    const group = `group "g" {\nnetwork {\nport "http" { static = 8001 }\n}\n${task}\n}`;
+  independentCase("does not evict a job of the lowest priority, unless its own priority is raised", async () => {
+    const task = `task "t" {\ndriver = "exec"\n${SLEEP}\nresources { memory = ${CLIENT_MEMORY_MB - 100} }\n}`;
     await lab.run(
       `hypercore install ${FLAGS} --dry-run --output git`,
       "sed 's/\\(priority\\W*\\)10/\\111/' git/sidecar.vars.hcl > git/raised.vars.hcl",
-      `nomad job run -detach - <<END\njob "tenant" {\npriority = 1\n${group}\n}\nEND`,
+      `nomad job run -detach - <<END\njob "tenant" {\npriority = 1\n${task}\n}\nEND`,
     );
     const plan = async (name: string) =>
       (await lab.attempt(`nomad job plan -var-file git/${name}.vars.hcl git/sidecar.nomad.hcl`)).stdout;
-    await eventually(async () => expect(await plan("raised")).toMatch(/Preemptions:[^]*tenant/), WAIT);
-    const planned = await plan("sidecar");
+    await lab.expectRunsOn("tenant", "node-1");
+    const [raised, planned] = [await plan("raised"), await plan("sidecar")];
+    await lab.run("nomad job stop -purge tenant");
+    expect(raised).toMatch(/Preemptions:[^]*tenant/);
     expect(planned).toContain("failed to place 1 allocation");
     expect(planned).not.toContain("Preemptions");
-    await lab.run("nomad job stop -purge tenant");
   });
 
   step("after manual runs of either release, publishes nothing until their keys are adopted", async () => {
