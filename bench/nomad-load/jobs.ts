@@ -26,7 +26,7 @@ export function serviceJob(id: string, kind: "service" | "following") {
     ID: id,
     Type: "service",
     Constraints: [realNode("!=")],
-    TaskGroups: [{ ...group(kind), Count: SERVICE_COUNT, Networks, Services }],
+    TaskGroups: [{ ...group(kind), Count: SERVICE_COUNT, ShutdownDelay: 5e9, Networks, Services }],
     ...(kind === "following" && { Meta: { ibrl_follow_ranks: "true" }, Affinities: rankAffinities(POLICY) }),
   };
 }

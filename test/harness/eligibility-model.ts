@@ -10,6 +10,7 @@ import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
+import { DependentJobs } from "../../src/features/steering/moves/dependent-jobs.js";
 import {
   type Rank,
   type RankScope,
@@ -41,6 +42,8 @@ export interface ModelAllocation {
   checks?: Record<string, NodeCheck["status"]>;
   /** The checks of each registered service. By default, there is one service named "web", which has `checks`. */
   services?: Record<string, Record<string, NodeCheck["status"]>>;
+  /** The tags of each registered service. */
+  tags?: string[];
 }
 
 interface ModelJob {
@@ -56,6 +59,8 @@ interface ModelJob {
   version: number;
   /** The status of the latest deployment. */
   deployment?: string;
+  /** The group that the deployment lists. The default is the job's own, "web". */
+  deployedGroup?: string;
   /** Added to the task group, in the format of Nomad's JSON API. */
   group?: object;
   /** Fields that are added to the job, or replace its own. */
@@ -189,6 +194,7 @@ export class EligibilityModel {
       },
       nomad: this.nomad(),
       health: this.health(),
+      dependents: this.dependents(),
       pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
@@ -223,6 +229,7 @@ export class EligibilityModel {
     const follower = new RankFollower({
       nomad: this.nomad(),
       health: this.health(),
+      dependents: this.dependents(),
       pause: this.pause,
       ranks,
       scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
@@ -233,6 +240,10 @@ export class EligibilityModel {
       logger,
     });
     this.startLeader(mode, { follower });
+  }
+
+  dependents(): DependentJobs {
+    return new DependentJobs({ nomad: this.nomad(), clock: this.time });
   }
 
   health(): HealthReader {
@@ -310,6 +321,10 @@ export class EligibilityModel {
         read("list jobs", () =>
           [...this.jobs].flatMap(([jobId, job]) => (job.followsRanks ? { namespace: "default", jobId } : [])),
         ),
+      runningJobs: () =>
+        read("list jobs", () =>
+          [...this.jobs].map(([jobId, { version }]) => ({ namespace: "default", jobId, modifyIndex: version })),
+        ),
       job: async (name) => {
         const { count, version, group, fields, followsRanks, hasMeta } = await read(`read ${name.jobId}`, () =>
           jobOf(name.jobId),
@@ -331,18 +346,20 @@ export class EligibilityModel {
         const { allocations } = await read(`read ${name.jobId}`, () => jobOf(name.jobId));
         return responding(allocations.map((one, index) => this.#documentOf(one, index))).allocations(name);
       },
-      hasActiveDeployment: async (name) => {
-        const { deployment } = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
-        return responding(deployment === undefined ? null : { Status: deployment }).hasActiveDeployment(name);
+      deployingGroups: async (name) => {
+        const { deployment, deployedGroup = "web" } = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
+        const document = deployment === undefined ? null : { Status: deployment, TaskGroups: { [deployedGroup]: {} } };
+        return responding(document).deployingGroups(name);
       },
-      registeredAllocations: async (name) => {
+      registrations: async (name) => {
         const { allocations } = await read(`services ${name.jobId}`, () => jobOf(name.jobId));
         const rules = (await this.nomad().job(name)).groups.get("web")!.health;
         const declared = [rules, ...rules.tasks].flatMap(({ services }) => services);
         const registered = allocations.filter(({ isLive, isDeregistered }) => isLive && !isDeregistered);
-        return responding(registered.flatMap(({ id }) => declared.map(() => ({ AllocID: id })))).registeredAllocations(
-          name,
+        const entries = registered.flatMap(({ id, tags }) =>
+          declared.map(() => ({ AllocID: id, ServiceName: "web", Tags: tags })),
         );
+        return responding(entries).registrations(name);
       },
       allocationChecks: async (namespace, id) => {
         const allocation = await read(`checks ${id}`, () => this.#allocations().find((one) => one.id === id));
@@ -389,10 +406,11 @@ function responding(document: unknown): NomadSteering {
   return steeringCalls(async (_, decode) => decode(document));
 }
 
-function servicesOf({ id, checks = { http: "passing" }, services = { web: checks } }: ModelAllocation) {
+function servicesOf({ id, tags = [], checks = { http: "passing" }, services = { web: checks } }: ModelAllocation) {
   return Object.entries(services).map(([name, own]) => ({
     id: `_nomad-task-${id}-group-${name}`,
     name,
+    tags,
     checks: Object.entries(own),
   }));
 }

@@ -141,6 +141,7 @@ export interface NodeCheck {
 export interface NodeService {
   id: string;
   name: string;
+  tags: readonly string[];
 }
 
 export interface ServiceInstance {

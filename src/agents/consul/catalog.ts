@@ -178,7 +178,13 @@ const nodeCheck = json.object({
 
 const nodeServices = json.property(
   "Services",
-  json.mapOf(json.object({ id: json.at("ID", json.text), name: json.at("Service", json.text) })),
+  json.mapOf(
+    json.object({
+      id: json.at("ID", json.text),
+      name: json.at("Service", json.text),
+      tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+    }),
+  ),
 );
 
 const zone = json.lenient(json.text);

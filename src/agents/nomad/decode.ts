@@ -278,11 +278,12 @@ const plan = json.object({
   answer: json.at("", json.anyObject),
 });
 
-/** Decodes `PUT /v1/job/ID/plan`. `answer` is Nomad's complete response. */
-export function decodePlan(value: unknown) {
+/** Decodes `PUT /v1/job/ID/plan`, for one group or for all. `answer` is Nomad's complete response. */
+export function decodePlan(value: unknown, group?: string) {
   const { failedGroups, answer } = plan.read(value);
+  const failed = [...failedGroups].filter(([name]) => group === undefined || name === group);
   /** The reasons why a new allocation cannot be placed. Empty if the job would run. */
-  const problems = [...failedGroups.values()].flatMap(({ ConstraintFiltered, DimensionExhausted }) => {
+  const problems = failed.flatMap(([, { ConstraintFiltered, DimensionExhausted }]) => {
     // Our own constraint always excludes all other nodes.
     const filtered = ConstraintFiltered.filter((constraint) => !constraint.startsWith("${node.unique.id} "));
     const found = [...filtered, ...DimensionExhausted.map((dimension) => `${dimension} exhausted`)];

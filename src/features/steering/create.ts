@@ -13,15 +13,16 @@ import { removePolicy } from "./ranks/policies/remove-policy.js";
 import { RankKeeper } from "./ranks/rank-keeper.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
 import { lookUpInstances } from "../placement/targets/look-up.js";
-import { SharedReadQueue, storedRecordsInConsul } from "../placement/stored-records.js";
+import { storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { placementRoute } from "./api/placement/route.js";
 import { rankingRoutes } from "./api/ranking-routes.js";
-import { RankedJobReader, readClientRanks } from "./explain/job-reader.js";
-import { RANKED_JOB_DOCUMENT, type RankedJob } from "./explain/ranked-job.js";
+import { readClientRanks } from "./explain/job-reader.js";
+import { SharedJobReader } from "./explain/shared-job-reader.js";
+import { DependentJobs } from "./moves/dependent-jobs.js";
+import { RANKED_JOB_DOCUMENT } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
-import { jobKey } from "../../agents/nomad/job-name.js";
 
 export type Steering = Feature & SteeringReports;
 
@@ -63,9 +64,11 @@ export function createSteering(core: Core, placement: Placement): Steering {
     logger,
   });
   const health = new HealthReader({ consul, nomad: nomad.steering, clock });
+  const dependents = new DependentJobs({ nomad: nomad.steering, clock });
   const follower = new RankFollower({
     nomad: nomad.steering,
     health,
+    dependents,
     pause,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
@@ -82,6 +85,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     consul,
     nomad: nomad.steering,
     health,
+    dependents,
     pause,
     clock,
     logger,
@@ -100,7 +104,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     ranks: (signal) => ranks.run(signal),
     ...noticeLoops(core, placement, { ranks, follower, rounds, health, leads }),
   };
-  const jobReads = new SharedReadQueue<RankedJob | undefined>();
+  const jobReader = new SharedJobReader({ ...nomad, health, dependents, clock });
   return {
     loops: settings.placer ? loops : {},
     calls: [{ routes: pageRoutes(core, placement) }],
@@ -112,7 +116,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
         signal,
       ),
     rankedJob: async (name, signal) => {
-      const job = await jobReads.read(jobKey(name), () => new RankedJobReader({ ...nomad, health }).read(name), signal);
+      const job = await jobReader.read(name, signal);
       return job && { name: RANKED_JOB_DOCUMENT, value: Buffer.from(JSON.stringify(job)) };
     },
   };

@@ -52,6 +52,10 @@ const moveFields = {
   atMs: count,
   /** True once Nomad shows the allocation as stopped. */
   isStopped: flag,
+  /** The time at which the leader first saw that the allocation's tasks had ended. A leader of release 0.13 drops it. */
+  endedAtMs: optional(count),
+  /** True while the allocation's end is long overdue. A leader of release 0.13 drops the flag. */
+  isLingering: optional(flag),
   /** If the allocation leaves because of its node's rank, this sentence says so. */
   rankReason: optional(string),
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */

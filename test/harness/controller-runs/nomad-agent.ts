@@ -74,8 +74,11 @@ class NomadRequest {
         return this.#refuse("conflict", "Enforcing job modify index: job does not exist");
       case "GET /v1/job/ID":
         return jobJson(this.#job(id), nomad);
-      case "GET /v1/job/ID/deployment":
-        return { Status: nomad.deployments.get(this.#job(id))?.status };
+      case "GET /v1/job/ID/deployment": {
+        const job = this.#job(id);
+        const TaskGroups = Object.fromEntries(nomad.groupsOf(job).map(({ spec }) => [spec.name, {}]));
+        return { Status: nomad.deployments.get(job)?.status, TaskGroups };
+      }
       case "PUT /v1/job/ID/plan":
         return this.#plan(id);
       case "GET /v1/job/ID/allocations": {

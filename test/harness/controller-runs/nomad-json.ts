@@ -8,6 +8,8 @@ import { type ModelClient, type ModelGroup, type ModelNomad, POLICY, UPDATE_DEAD
 import { CHECK_NAME } from "./registry.js";
 
 const NS_PER_MS = 1e6;
+/** A group with services follows only with a delay. This one is shorter than a step of the model. */
+const SHUTDOWN_DELAY_MS = 1;
 
 const timestamp = (atMs = -Infinity) => (atMs === -Infinity ? null : new Date(NOW_MS + atMs).toISOString());
 
@@ -59,6 +61,7 @@ export function listedJobJson(spec: JobSpec, nomad: ModelNomad) {
     Name: spec.id,
     Namespace: spec.namespace,
     Type: "service",
+    ParentID: "",
     Status: "running",
     Stop: false,
     Meta: {
@@ -122,6 +125,7 @@ function groupJson({ spec, count }: ModelGroup) {
     Config: { command: Name },
     Lifecycle,
     Services,
+    ShutdownDelay: SHUTDOWN_DELAY_MS * NS_PER_MS,
   });
   const hook = spec.serviceIn === "poststart" ? { Hook: "poststart", Sidecar: false } : null;
   const strategy = (minHealthyTimeMs: number, deadlineMs: number) => ({

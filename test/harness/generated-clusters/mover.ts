@@ -2,6 +2,7 @@
 import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/steering/calls.js";
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
+import { DependentJobs } from "../../../src/features/steering/moves/dependent-jobs.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
 import { guardSpread, rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
 import type { RunningCluster } from "./running-cluster.js";
@@ -45,6 +46,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     consul: { nodeChecks: async () => [], nodeServices: async () => [] },
     clock,
   });
+  const dependents = new DependentJobs({ nomad, clock });
   const pause = { isPaused: false, allowsMoves: async () => true };
   const stopping = new AbortController();
   const ended = new RoundLoop({
@@ -53,6 +55,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     follower: new RankFollower({
       nomad,
       health,
+      dependents,
       pause,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
@@ -65,6 +68,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     consul: running.kv,
     nomad,
     health,
+    dependents,
     pause,
     clock,
     logger,
@@ -129,7 +133,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
-    hasActiveDeployment: async () => false,
+    deployingGroups: async () => [],
     planAllocations: async ({ jobId }, { count, clientIds }) => {
       scheduler.clients = running.clients();
       const withRoom = scheduler

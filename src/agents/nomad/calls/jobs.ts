@@ -33,7 +33,7 @@ export function jobCalls({ send, callById, reportingSkips }: NomadSender) {
     /** Runs Nomad's scheduler on the job as a dry run. Rejects with `rejected` if the job is invalid. */
     plan: (job: JobDocument, options?: NomadCallOptions) => {
       const body = { Job: job, Diff: true };
-      return planSender(send)(jobWrite("plan", `${jobPath(job.ID)}/plan`, body), decodePlan, options);
+      return planSender(send)(jobWrite("plan", `${jobPath(job.ID)}/plan`, body), (value) => decodePlan(value), options);
     },
     /**
      * Registers the job and returns its new modify index. Rejects with `conflict` if the current index is not

@@ -1,8 +1,10 @@
 /** Decodes which services a job registers, and which services its templates list. */
 import * as json from "../../../base/json/json-fields.js";
 import { flag } from "../../../base/fields.js";
+import { taskGroups } from "../decode.js";
+import { readMoveKeys } from "../steering/move-keys.js";
 
-export interface ServiceName {
+interface ServiceName {
   name: string;
   provider: "consul" | "nomad";
 }
@@ -10,6 +12,11 @@ export interface ServiceName {
 interface ServiceQuery extends ServiceName {
   /** Empty if the query is for all instances. */
   tag: string;
+}
+
+/** A query whose changing result restarts a task of this group. */
+export interface RestartingQuery extends ServiceQuery {
+  group: string;
 }
 
 export interface GroupService extends ServiceName {
@@ -56,17 +63,17 @@ const taskFields = {
   isLeader: json.at("Leader", flag),
   templates: json.at("Templates", json.arrayOrEmpty(template)),
 };
-const groupFields = { ...levelFields, tasks: json.at("Tasks", json.arrayOrEmpty(json.object(taskFields))) };
-const job = json.object({ name, groups: json.at("TaskGroups", json.arrayOrEmpty(json.object(groupFields))) });
+const taskGroup = json.object({ ...levelFields, tasks: json.at("Tasks", json.arrayOrEmpty(json.object(taskFields))) });
+const job = json.object({ name, groups: json.at("TaskGroups", json.arrayOrEmpty(taskGroup)) });
+const jobName = json.property("Name", json.stringOrEmpty);
 
 /**
  * Nomad stops an allocation in this order: it deregisters the group's services, and waits for the group's delay. For each
  * task, it then deregisters the task's services, waits for the task's delay, and stops the task.
  */
-export function servicesOfGroup(document: json.JsonObject, groupName: string): GroupService[] {
-  const { name: jobName, groups } = job.read(document);
-  const group = groups.find((one) => one.name === groupName);
-  if (group === undefined) return [];
+export function servicesOfGroup(document: json.JsonObject, groupDocument: json.JsonObject): GroupService[] {
+  const group = taskGroup.read(groupDocument);
+  const names = { JOB: jobName.read(document), GROUP: group.name };
   const hasShutdownDelay = group.delayNs > 0 || group.tasks.every(({ hook, delayNs }) => delayNs > 0 || hook !== "");
   const services: GroupService[] = [
     ...group.services.map((service) => ({ hasShutdownDelay, ...service })),
@@ -75,7 +82,7 @@ export function servicesOfGroup(document: json.JsonObject, groupName: string): G
     ),
   ];
   return services.map((service) => {
-    const values: Record<string, string | undefined> = { JOB: jobName, GROUP: groupName, TASK: service.task };
+    const values: Record<string, string | undefined> = { TASK: service.task, ...names };
     const valueOf = (variable: string, level: string) => values[level] ?? variable;
     return { ...service, name: service.name.replace(/\$\{NOMAD_(JOB|GROUP|TASK)_NAME\}/g, valueOf) };
   });
@@ -107,29 +114,36 @@ export function earlyEnds(document: json.JsonObject, groupName: string): EarlyEn
 const SERVICE_CALL =
   /(?<![\w.$])(service|connect|nomadService)\s+(?:\d+\s+(?:\([^()]*\)|[^\s()]+)\s+)?["`]([^"`\s]+)["`]/g;
 
-/** Returns the services whose changes restart a task of the job. A template in a file or an artifact is not visible. */
-export function servicesThatRestart(document: json.JsonObject): ServiceQuery[] {
-  return job
+/** Returns the queries that restart a task of the job, except in the groups that accept this or have no allocations. */
+export function restartingQueries(document: json.JsonObject): RestartingQuery[] {
+  return taskGroups
     .read(document)
-    .groups.flatMap(({ tasks }) => tasks)
+    .filter((group) => group["Count"] !== 0 && !readMoveKeys(document, group).mayRestart)
+    .flatMap(queriesOfGroup);
+}
+
+/** Returns one of the group's `services` whose changes restart the group's own tasks. */
+export function ownServiceThatRestarts(group: json.JsonObject, services: readonly GroupService[]): string | undefined {
+  return queriesOfGroup(group).find((query) => services.some((service) => canReturn(query, service)))?.name;
+}
+
+/** A template in a file or an artifact is not visible. */
+function queriesOfGroup(document: json.JsonObject): RestartingQuery[] {
+  const { name: group, tasks } = taskGroup.read(document);
+  return tasks
     .filter(({ hook, isSidecar }) => isSidecar || (hook !== "prestart" && hook !== "poststop"))
     .flatMap(({ templates }) => templates.filter(({ restarts, isRenderedOnce }) => restarts && !isRenderedOnce))
     .flatMap(actionsOf)
     .flatMap((action) => [...action.matchAll(SERVICE_CALL)])
     .map(([, call, query = ""]) => ({
+      group,
       ...parseQuery(query),
       provider: call === "nomadService" ? "nomad" : "consul",
     }));
 }
 
 /** A query for a named datacenter counts too, because the job does not say in which Consul datacenter it runs. */
-export function ownServiceThatRestarts(document: json.JsonObject, group: json.JsonObject): string | undefined {
-  const alone = { ...document, TaskGroups: [group] };
-  const services = servicesOfGroup(alone, String(group["Name"]));
-  return servicesThatRestart(alone).find((query) => services.some((service) => canReturn(query, service)))?.name;
-}
-
-function canReturn(query: ServiceQuery, service: GroupService): boolean {
+export function canReturn(query: ServiceQuery, service: GroupService): boolean {
   if (query.name !== service.name || query.provider !== service.provider) return false;
   return (
     query.tag === "" || service.hasTagOverride || service.tags.some((tag) => tag === query.tag || tag.includes("${"))

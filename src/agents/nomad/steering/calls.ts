@@ -16,9 +16,9 @@ import {
 import { decodePlan, taskGroups } from "../decode.js";
 import { decodeGroupAllocation } from "./allocations.js";
 import { decodeClient, decodeClientList, namedClients } from "./clients.js";
-import { decodeCheckResults, isActiveDeployment } from "./health.js";
+import { decodeCheckResults, decodeDeployingGroups } from "./health.js";
 import { type JobName, toJobName } from "../job-name.js";
-import { decodeMovableJob, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
+import { decodeMovableJob, decodeRunningJobs, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
 import { FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
 import { isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "../plan.js";
@@ -50,9 +50,18 @@ export function steeringCalls(send: SendNomadCall) {
         .map((job) => ({ ...(readMoveKeys(job).isDryRun && { isDryRun: true }), ...jobRevision.read(job) }));
     return send({ ...JOB_LIST, query }, decode, options);
   };
-  const planWith = (job: PlannedJob, TaskGroups: readonly json.JsonObject[], options?: NomadCallOptions) => {
+  const planWith = (
+    job: PlannedJob,
+    TaskGroups: readonly json.JsonObject[],
+    group: string,
+    options?: NomadCallOptions,
+  ) => {
     const call = jobWrite("plan", `${jobPath(job.jobId)}/plan`, { Job: { ...job.document, TaskGroups } });
-    return planSender(send)({ ...call, query: { namespace: job.namespace } }, decodePlacementObstacles, options);
+    return planSender(send)(
+      { ...call, query: { namespace: job.namespace } },
+      (value) => decodePlacementObstacles(value, group),
+      options,
+    );
   };
   return {
     clients: (options?: NomadCallOptions) => send(NODE_LIST, decodeClientList, options),
@@ -77,6 +86,11 @@ export function steeringCalls(send: SendNomadCall) {
     /** Includes the jobs in a dry run. */
     followingJobs: (options?: NomadCallOptions) =>
       jobsWith(FOLLOW_META_KEY, (keys) => keys.followsRanks || keys.isDryRun, options),
+    /** Lists the jobs that run or wait for a client, without those that another job has launched. */
+    runningJobs: (options?: NomadCallOptions) => {
+      const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };
+      return send({ ...JOB_LIST, query }, decodeRunningJobs, options);
+    },
     job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
@@ -85,11 +99,11 @@ export function steeringCalls(send: SendNomadCall) {
         (value) => json.anyArray.read(value).map(decodeGroupAllocation),
         options,
       ),
-    hasActiveDeployment: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
-      send(jobRead("job deployment", `${jobPath(jobId)}/deployment`, { namespace }), isActiveDeployment, options),
-    /** Returns the allocation's ID for each of the job's entries in Nomad's own registry. */
-    registeredAllocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
-      send(jobRead("job services", `${jobPath(jobId)}/services`, { namespace }), allocationIds.read, options),
+    deployingGroups: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job deployment", `${jobPath(jobId)}/deployment`, { namespace }), decodeDeployingGroups, options),
+    /** Returns the job's entries in Nomad's own registry. */
+    registrations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
+      send(jobRead("job services", `${jobPath(jobId)}/services`, { namespace }), registrations.read, options),
     /** Returns the results of the checks of services with `provider = "nomad"`. */
     allocationChecks: (namespace: string, id: string, options?: NomadCallOptions) =>
       send(
@@ -106,7 +120,7 @@ export function steeringCalls(send: SendNomadCall) {
       const TaskGroups = taskGroups
         .read(job.document)
         .map((one) => (one["Name"] === group ? { ...one, Count: groupCount.read(one) + 1, Scaling: null } : one));
-      return planWith(job, TaskGroups, options);
+      return planWith(job, TaskGroups, group, options);
     },
     /**
      * Works like planExtraAllocation(), but for several allocations, each on another of the given clients. A plan does not say
@@ -126,7 +140,7 @@ export function steeringCalls(send: SendNomadCall) {
       ];
       const extra = { ...original, Name: `${group}-ibrl-plan`, Count: count, Scaling: null, Constraints };
       const document = { ...job.document, Constraints: keptOf(job.document) };
-      return planWith({ ...job, document }, [...groups, extra], options);
+      return planWith({ ...job, document }, [...groups, extra], extra.Name, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */
     stopAllocation: (namespace: string, id: string, options?: NomadCallOptions): Promise<void> => {
@@ -137,12 +151,19 @@ export function steeringCalls(send: SendNomadCall) {
   };
 }
 
-const allocationIds = json.arrayOrEmpty(json.property("AllocID", json.text));
+const registrations = json.arrayOrEmpty(
+  json.object({
+    allocationId: json.at("AllocID", json.text),
+    service: json.at("ServiceName", json.stringOrEmpty),
+    tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+  }),
+);
 const constraints = json.property("Constraints", json.arrayOrEmpty(json.anyObject));
 const groupCount = json.property("Count", json.count);
 const preemptedAllocations = json.property("Annotations.PreemptedAllocs", json.arrayOrEmpty(json.anyObject));
 
-function decodePlacementObstacles(value: unknown): string[] {
-  const { problems } = decodePlan(value);
+/** Another group can have failed to be placed, as one that is tied to a dead client does. That is no obstacle. */
+function decodePlacementObstacles(value: unknown, group: string): string[] {
+  const { problems } = decodePlan(value, group);
   return preemptedAllocations.read(value).length > 0 ? [...problems, "it would preempt other allocations"] : problems;
 }

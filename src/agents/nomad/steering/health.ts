@@ -125,6 +125,13 @@ export function isActiveDeployment(value: unknown): boolean {
   return value !== null && !["successful", "failed", "cancelled"].includes(deploymentStatus.read(value));
 }
 
+const deploymentGroups = json.property("TaskGroups", json.mapOf(json.anyValue));
+
+/** Decodes a job's latest deployment into the groups that it covers while it is active, including the finished ones. */
+export function decodeDeployingGroups(value: unknown): string[] {
+  return isActiveDeployment(value) ? [...deploymentGroups.read(value).keys()] : [];
+}
+
 export const allocationHealthFields = {
   /**
    * Nomad judges a new allocation once, and the field is absent until then. The verdict says nothing about the present,

@@ -1,7 +1,7 @@
 /** Decodes what a job's specification says about moving its allocations. */
 import * as json from "../../../base/json/json-fields.js";
 import { flag } from "../../../base/fields.js";
-import { ownServiceThatRestarts } from "../calls/service-uses.js";
+import { ownServiceThatRestarts, servicesOfGroup } from "../calls/service-uses.js";
 import { taskGroups } from "../decode.js";
 import { type JobName, jobNameFields } from "../job-name.js";
 import { writableMountsOf } from "./driver-mounts.js";
@@ -21,6 +21,22 @@ export interface JobRevision extends JobName {
 
 const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
 export const jobRevision = json.object(jobRevisionFields);
+
+const launchState = json.object({
+  isPeriodic: json.at("Periodic", flag),
+  isParameterized: json.at("ParameterizedJob", flag),
+  runningChildren: json.at("JobSummary.Children.Running", json.withDefault(json.number, 0)),
+});
+
+/** Decodes `GET /v1/jobs`. A periodic or parameterized job counts only while a job that it has launched runs. */
+export function decodeRunningJobs(value: unknown): JobRevision[] {
+  const runs = (job: json.JsonObject) => {
+    const { isPeriodic, isParameterized, runningChildren } = launchState.read(job);
+    return job["Stop"] !== true && (!(isPeriodic || isParameterized) || runningChildren > 0);
+  };
+  const jobs = json.array(json.anyObject).read(value);
+  return jobs.filter(runs).map((job) => jobRevision.read(job));
+}
 
 const groupName = json.property("Name", json.text);
 
@@ -64,6 +80,9 @@ const taskGroup = json.object({
   configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
   disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
   volumes: json.at("Volumes", json.mapOf(volume)),
+  forbidsReplacement: json.at("Disconnect.Replace", json.equals(false)),
+  /** The same setting before Nomad 1.8. */
+  preventsReschedule: json.at("PreventRescheduleOnLost", flag),
 });
 
 const reschedulePolicy = json.object({
@@ -75,17 +94,21 @@ const reschedulePolicy = json.object({
 });
 
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
-  const { count, maxCount, configs, disk, volumes } = taskGroup.read(group);
+  const { count, maxCount, configs, disk, volumes, forbidsReplacement, preventsReschedule } = taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
+  const services = servicesOfGroup(job, group);
   return {
     count,
     /** The maximum of the group's `scaling` block. */
     maxCount,
     ...readMoveKeys(job, group),
+    services,
     /** A service of the group whose changes restart the group's own tasks. */
-    restartingService: ownServiceThatRestarts(job, group),
+    restartingService: ownServiceThatRestarts(group, services),
     /** True if Nomad replaces an allocation that has failed. */
     isRescheduled: isUnlimited || !hasNoAttempts,
+    /** True if Nomad does not replace an allocation whose client has lost contact, so that two copies never run. */
+    mustNotOverlap: forbidsReplacement || preventsReschedule,
     health: decodeHealthRules(group),
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),

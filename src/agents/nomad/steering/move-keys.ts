@@ -10,10 +10,12 @@ export const FOLLOW_META_KEY = "ibrl_follow_ranks";
 export const DRY_RUN = "dry-run";
 /** With this key too, a healthy allocation is also stopped for a better node in another Nomad datacenter. */
 export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";
-/** With this key, a job or a group follows the ranks although data stays behind on the old node. */
+/** With this key, a job or a group moves although data stays behind on the old node. */
 export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
 /** With this key, a group says how many of its allocations must stay healthy while it follows the ranks. */
 export const MIN_HEALTHY_META_KEY = "ibrl_min_healthy";
+/** With this key, a job or a group accepts that its templates restart it when another group moves. */
+export const MAY_RESTART_META_KEY = "ibrl_may_restart";
 
 const meta = json.property("Meta", stringMap);
 
@@ -35,6 +37,7 @@ export function readMoveKeys(job: json.JsonObject, group: json.JsonObject = {}) 
     leavesBadHosts: hasOptedIn(LEAVE_BAD_HOSTS_META_KEY),
     crossesDatacenters: hasOptedIn(CROSS_DATACENTERS_META_KEY),
     mayLeaveData: isTrue(LEAVE_DATA_META_KEY),
+    mayRestart: isTrue(MAY_RESTART_META_KEY),
     /** A job's meta does not count, so that one line cannot let each of its groups go down. */
     minHealthy: ofGroup.get(MIN_HEALTHY_META_KEY),
   };

@@ -2,18 +2,18 @@
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
-import { servicesThatRestart } from "../../../agents/nomad/calls/service-uses.js";
 import { connectNomad, type NomadConnection } from "../../../agents/nomad/connect.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
+import { jobRevision } from "../../../agents/nomad/steering/jobs.js";
 import { readMoveKeys } from "../../../agents/nomad/steering/move-keys.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
-import type { DependentJob } from "../../../features/steering/explain/move-warnings.js";
 import { RankedJobReader } from "../../../features/steering/explain/job-reader.js";
 import { parseRankedJob, RANKED_JOB_DOCUMENT, type RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { HealthReader, type HealthReaderDeps } from "../../../features/steering/health/health-reader.js";
+import { DependentJobs } from "../../../features/steering/moves/dependent-jobs.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
@@ -55,7 +55,7 @@ export async function findRankedJob(
 }
 
 function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {
-  return createReader(connectNomad(nomadSettingsFrom(process.env)), consul).read(name);
+  return createReader(connectNomad(nomadSettingsFrom(process.env)), consul).reader.read(name);
 }
 
 /** Without a connection to Consul, the checks there count as unread. */
@@ -63,7 +63,8 @@ const NO_CONSUL: HealthReaderDeps["consul"] = { nodeChecks: async () => [], node
 
 function createReader(nomad: NomadConnection, consul = NO_CONSUL) {
   const health = new HealthReader({ consul, nomad: nomad.steering, clock: systemClock });
-  return new RankedJobReader({ ...nomad, health });
+  const dependents = new DependentJobs({ nomad: nomad.steering, clock: systemClock });
+  return { reader: new RankedJobReader({ ...nomad, health, dependents }), dependents };
 }
 
 async function askSidecar({ namespace, jobId }: JobName, options: CallOptions): Promise<RankedJob | undefined> {
@@ -108,20 +109,18 @@ async function withChecksFromSidecar(job: RankedJob, options: CallOptions): Prom
  */
 export async function listRankedJobs({ endpoint }: PlacementSource, namespace = "*"): Promise<RankedJob[]> {
   const nomad = connectNomad(nomadSettingsFrom(process.env));
-  const reader = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
+  const { reader, dependents } = createReader(nomad, endpoint.kind === "consul" ? endpoint.consul : undefined);
   const jobs: RankedJob[] = [];
-  const dependents: DependentJob[] = [];
   const optedIn: JobName[] = [];
   try {
     const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
-      const services = servicesThatRestart(job);
-      if (services.length > 0) dependents.push({ services, ...name });
+      dependents.remember(jobRevision.read(job), job);
       const { followsRanks, isDryRun } = readMoveKeys(job);
       if (followsRanks || isDryRun) optedIn.push(name);
     });
     const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
     await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {
-      const job = await reader.read(name, dependents);
+      const job = await reader.read(name);
       if (job === undefined || (job.rankings.length === 0 && !job.hasOptedIn)) return;
       jobs.push(endpoint.kind === "sidecar" ? await withChecksFromSidecar(job, endpoint.options) : job);
     });

@@ -4,7 +4,6 @@ import { quoteForShell } from "../../../base/text/shell-word.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import { ONE_TARGET_ADVICE } from "../../placement/targets/one-target.js";
 import type { Following, StoredMove } from "../ledger.js";
-import { permissionInRefusal } from "../moves/earlier-releases.js";
 import { classOf, failedCallText } from "../moves/stay-reason.js";
 import type { RankedGroup, RankedJob } from "./ranked-job.js";
 
@@ -69,12 +68,12 @@ function severalPoliciesText(policies: readonly string[]): string {
 }
 
 function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {
-  return error && failedCallText({ namespace, error, permission: permission ?? permissionInRefusal(error) });
+  return error && failedCallText({ namespace, error, permission });
 }
 
 function reasonToWait(job: RankedJob, group: RankedGroup, { stays, pauses }: FollowingInputs) {
   if (pauses.length > 0) return "moves are paused";
-  if (job.isDeploying || group.canaries !== undefined) return "its deployment must end first";
+  if ((group.isDeploying ?? job.isDeploying) || group.canaries !== undefined) return "its deployment must end first";
   const codes = stays.flatMap(({ code }) => code ?? []);
   const hasStayed = codes.some((code) => classOf(code) !== "transient" && classOf(code) !== "wellPlaced");
   if (hasStayed || group.callerWarning !== undefined) return "some allocations cannot move";

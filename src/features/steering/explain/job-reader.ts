@@ -1,10 +1,10 @@
 /** Reads from Nomad where a user's job runs, and the ranks by the policies that it names. */
+import { isDeepStrictEqual } from "node:util";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { servicesOfGroup } from "../../../agents/nomad/calls/service-uses.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
@@ -12,6 +12,8 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
 import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { risksOfMoving } from "../moves/allocation-rules.js";
+import type { DependentJobs } from "../moves/dependent-jobs.js";
 import { stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import { hasSideSpread, renderedBlocksOf } from "../follow/sides.js";
@@ -19,17 +21,15 @@ import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";
 import { keyWarnings } from "./key-warnings.js";
-import { callerWarning, type DependentJob, moveWarnings, uncheckedServices } from "./move-warnings.js";
+import { callerWarning, earlyEndWarnings, uncheckedServices } from "./move-warnings.js";
 import { propertyLimitWarnings } from "./property-limits.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
 export interface RankedJobReaderDeps {
-  steering: Pick<
-    NomadSteering,
-    "job" | "allocations" | "client" | "clients" | "clientsWithMeta" | "hasActiveDeployment"
-  >;
+  steering: Pick<NomadSteering, "job" | "allocations" | "client" | "clients" | "clientsWithMeta" | "deployingGroups">;
   userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
   health: HealthReader;
+  dependents: Pick<DependentJobs, "obstacles">;
 }
 
 const poolOf = ({ pool }: MovableJob) => pool || "default";
@@ -44,8 +44,8 @@ export class RankedJobReader {
   constructor(private readonly deps: RankedJobReaderDeps) {}
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
-  async read(name: JobName, dependents: readonly DependentJob[] = []): Promise<RankedJob | undefined> {
-    const { steering, userJobs, health } = this.deps;
+  async read(name: JobName): Promise<RankedJob | undefined> {
+    const { steering, userJobs, health, dependents } = this.deps;
     const job = await undefinedOnError("not-found", steering.job(name));
     if (job === undefined) return undefined;
     const all = await steering.allocations(name);
@@ -53,31 +53,41 @@ export class RankedJobReader {
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
     const healthOf = await health.read(job, isJudged ? live : []);
-    const isDeploying = await steering.hasActiveDeployment(name);
-    const canaries = await userJobs.unpromotedCanaries(name);
+    const deploying = await steering.deployingGroups(name);
+    const canaries = deploying.length === 0 ? undefined : await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
     const groups = [];
     for (const [groupName, group] of job.groups) {
       const policies = policiesOf(group);
-      const obstacle = reasonNotToFollow(job, group);
+      const hasOptedIn = group.followsRanks || group.isDryRun;
+      const wantsMoves = hasOptedIn && job.isService;
+      // All obstacles are named at once, so that one deployment can remove them.
+      const risks = wantsMoves ? [...risksOfMoving(group), ...(await dependents.obstacles(job, groupName))] : [];
+      const obstacle = reasonNotToFollow(job, group) ?? risks[0];
+      const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, obstacle));
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
       const members = judged
         .filter(({ isLive }) => isLive)
         .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
-      const services = servicesOfGroup(job.document, groupName);
+      const { services } = group;
       const ranked = {
         name: groupName,
         policies,
         ...omitUndefined({
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
           callerWarning: obstacle === undefined ? callerWarning(members) : undefined,
-          canaries: canaries.get(groupName),
+          canaries: canaries?.get(groupName),
           blocks: renderedBlocksOf(group),
         }),
         ...(isJudged && { count: group.count }),
         ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),
-        warnings: [...keyWarnings(job.document, groupName), ...moveWarnings(job, groupName, dependents)],
-        hasOptedIn: group.followsRanks || group.isDryRun,
+        warnings: [
+          ...keyWarnings(job.document, groupName),
+          ...furtherRisks.map((risk) => stayText(risk, Date.now())),
+          ...(wantsMoves ? earlyEndWarnings(job, groupName) : []),
+        ],
+        hasOptedIn,
+        isDeploying: deploying.includes(groupName),
         ...(group.isDryRun && { isDryRun: true }),
         crossesDatacenters: group.crossesDatacenters,
         usesNomadRegistry: services.some(({ provider }) => provider === "nomad"),
@@ -104,7 +114,7 @@ export class RankedJobReader {
       pool: poolOf(job),
       crossesDatacenters,
       hasOptedIn: job.followsRanks || job.isDryRun,
-      isDeploying,
+      isDeploying: deploying.length > 0,
       groups,
       rankings,
     };

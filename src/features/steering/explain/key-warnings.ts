@@ -7,6 +7,7 @@ import {
   FOLLOW_META_KEY,
   LEAVE_BAD_HOSTS_META_KEY,
   LEAVE_DATA_META_KEY,
+  MAY_RESTART_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
 import * as json from "../../../base/json/json-fields.js";
@@ -15,7 +16,7 @@ import { nearestName } from "../../../base/text/nearest-name.js";
 type Level = "job" | "group" | "task";
 
 const OPT_INS = [FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, CROSS_DATACENTERS_META_KEY];
-const SWITCHES = [...OPT_INS, LEAVE_DATA_META_KEY];
+const SWITCHES = [...OPT_INS, LEAVE_DATA_META_KEY, MAY_RESTART_META_KEY];
 const MOVE_KEYS = [...SWITCHES, MIN_HEALTHY_META_KEY];
 const JOB_KEYS = [BANDWIDTH_META_KEY, POLICY_META_KEY, `${POLICY_META_KEY}_sha256`];
 

@@ -75,6 +75,8 @@ const groupFields = {
   blocks: optional(checked<RenderedBlocks>("a name", (name) => typeof name === "string")),
   /** True if the job has constraints that `requirements` leaves out, as in the web UI. */
   hasUnreadConstraints: optional(boolean),
+  /** True if an active deployment covers the group. If a sidecar of release 0.13 read the job, the job's field applies. */
+  isDeploying: optional(boolean),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;

@@ -49,7 +49,7 @@ function reasonNeverToMove(job: MovableJob, group: MovableGroup): GroupObstacle 
   const hasOptedIn = job.followsRanks || job.isDryRun;
   if (hasOptedIn && !group.followsRanks && !group.isDryRun) return { code: "opted-out", key: FOLLOW_META_KEY };
   if (policiesOf(group).length !== 1) return { code: "not-one-policy" };
-  const obstacle = tieToNode(group) ?? reasonTooSmall(group) ?? localData(group);
+  const obstacle = tieToNode(group) ?? reasonTooSmall(group);
   return obstacle ?? (hasOptedIn ? undefined : { code: "not-opted-in" });
 }
 
@@ -57,13 +57,6 @@ function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacl
   if (text !== undefined && !/^\d+$/.test(text)) return { code: "invalid-min-healthy" };
   const minHealthy = text === undefined ? undefined : Number(text);
   return count > (minHealthy ?? DEFAULT_MIN_HEALTHY) ? undefined : { code: "group-too-small", count, minHealthy };
-}
-
-function localData({ volumes, writableMounts: [mount], mayLeaveData }: MovableGroup): GroupObstacle | undefined {
-  if (mayLeaveData) return undefined;
-  const volume = volumes.find(({ isCsi }) => !isCsi);
-  if (volume !== undefined) return { code: "local-data", kind: "host volume", name: volume.name };
-  return mount === undefined ? undefined : { code: "local-data", kind: "mount", name: mount };
 }
 
 /** Returns how many other allocations must be healthy. A low ibrl_min_healthy has no effect while the group is large. */

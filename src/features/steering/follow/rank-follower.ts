@@ -7,8 +7,7 @@ import type { MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
-import { type SafeStop, StopGuard } from "../moves/stop-guard.js";
-import type { HealthReader } from "../health/health-reader.js";
+import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
 import { MoveLimit } from "../moves/move-limit.js";
 import type { AllocationMove, DryRunRecord, FollowAttempt } from "../ledger.js";
@@ -47,12 +46,8 @@ import {
 } from "./timing-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
-export interface RankFollowerDeps extends WaitsDeps {
-  nomad: Pick<
-    NomadSteering,
-    "followingJobs" | "job" | "allocations" | "client" | "planAllocations" | "hasActiveDeployment"
-  >;
-  health: HealthReader;
+export interface RankFollowerDeps extends WaitsDeps, Omit<StopGuardDeps, "nomad" | "clock"> {
+  nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "client" | "planAllocations">;
   pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;

@@ -14,7 +14,7 @@ import { expectedTasks, taskProblem } from "./tasks.js";
 
 export interface HealthReaderDeps {
   consul: Pick<ConsulApi, "nodeChecks" | "nodeServices">;
-  nomad: Pick<NomadSteering, "client" | "allocationChecks" | "registeredAllocations">;
+  nomad: Pick<NomadSteering, "client" | "allocationChecks" | "registrations">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
@@ -22,7 +22,7 @@ export interface HealthReaderDeps {
 interface Reading {
   job: MovableJob;
   nodesByClient: Map<string, Promise<ConsulNode | undefined>>;
-  registeredInNomad?: Promise<readonly string[]>;
+  registeredInNomad?: ReturnType<NomadSteering["registrations"]>;
   signal: AbortSignal | undefined;
 }
 
@@ -118,8 +118,8 @@ export class HealthReader {
     const { nomad } = this.deps;
     const { job, signal } = reading;
     const options = { timeoutMs: READ_TIMEOUT_MS, signal };
-    reading.registeredInNomad ??= nomad.registeredAllocations(job, options);
-    const registrations = (await reading.registeredInNomad).filter((one) => one === id).length;
+    reading.registeredInNomad ??= nomad.registrations(job, options);
+    const registrations = (await reading.registeredInNomad).filter(({ allocationId }) => allocationId === id);
     const hasChecks = declared.some(({ checks }) => checks.length > 0);
     const results = hasChecks ? await nomad.allocationChecks(job.namespace, id, options) : [];
     return nomadHealth(declared, results, registrations);

@@ -32,6 +32,8 @@ export interface Instance {
   level: number;
   /** The check that causes a level below `passing`. */
   check?: WeakCheck | undefined;
+  /** The tags in the registry, which another program can have changed. The ledger does not store them. */
+  tags?: readonly string[] | undefined;
 }
 
 export interface WeakCheck {

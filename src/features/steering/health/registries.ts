@@ -27,12 +27,12 @@ export function consulHealth(
   const checks = node.checks.filter(({ serviceId }) => serviceId === "" || serviceId.startsWith(prefix));
   const instances = node.services
     .filter(({ id }) => id.startsWith(prefix))
-    .map(({ id, name }) => {
+    .map(({ id, name, tags }) => {
       const own = checks.filter(({ serviceId }) => serviceId === "" || serviceId === id);
       const level = Math.min(LEVEL.passing, ...own.map(levelOf));
       const worst = own.find((one) => one.status !== "passing" && levelOf(one) === level);
       const check = worst && { name: worst.name, isOfNode: worst.serviceId === "" };
-      return { key: id.slice(prefix.length), service: name, level, check };
+      return { key: id.slice(prefix.length), service: name, level, check, tags };
     });
   const declaredChecks = declared.flatMap((service) => service.checks);
   const failing = checks.find((check) => check.status !== "passing" && !isExcused(check, declaredChecks));
@@ -71,7 +71,7 @@ function canExpandTo(declared: string, name: string): boolean {
 export function nomadHealth(
   declared: readonly DeclaredService[],
   results: ReturnType<typeof decodeCheckResults>,
-  registrations: number,
+  registrations: readonly Pick<Instance, "service" | "tags">[],
 ): RegistryHealth {
   const unchecked = declared
     .filter(({ checks }) => checks.length === 0)
@@ -82,12 +82,13 @@ export function nomadHealth(
     if (!isPassing) instances.set(key, { key, service, level: LEVEL.critical, check: { name, isOfNode: false } });
     else if (!instances.has(key)) instances.set(key, { key, service, level: LEVEL.passing });
   }
+  const tagsOf = ({ service }: Instance) => registrations.flatMap((one) => (one.service === service && one.tags) || []);
   const failing = results.find(({ isPassing, isIgnored }) => !isPassing && !isIgnored);
   const distinctChecks = new Set(declared.flatMap(({ checks }) => checks.map(({ identity }) => identity)));
   return {
-    instances: [...instances.values()],
+    instances: [...instances.values()].map((one) => ({ tags: tagsOf(one), ...one })),
     ...(failing && { failure: { code: "check-failing", check: failing.name } }),
-    ...(registrations < declared.length && { gap: { code: "unregistered" } }),
+    ...(registrations.length < declared.length && { gap: { code: "unregistered" } }),
     ...(results.length < distinctChecks.size && { gap: { code: "checks-missing", provider: "nomad" } }),
   };
 }

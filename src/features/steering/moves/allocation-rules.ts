@@ -1,8 +1,9 @@
 /** Decides whether an allocation can leave its node. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { groupByKey } from "../../../base/group-by.js";
 import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js";
-import { lackOfStandIns, outageOf } from "./caller-rules.js";
+import { lackOfStandIns, outageOf, primaryRole } from "./caller-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
 export const DEFAULT_MIN_HEALTHY = 2;
@@ -70,7 +71,10 @@ function harmToCallers(
   }));
   const others = siblings.map(({ instances }) => instances);
   if (own !== undefined)
-    return lackOfStandIns(own, siblings) ?? (isOnFaultyNode ? undefined : outageOf([own, ...others]));
+    return (
+      lackOfStandIns(own, siblings) ??
+      (isOnFaultyNode ? undefined : (primaryRole(own, others) ?? outageOf([own, ...others])))
+    );
   // A bad network often makes the allocation's own checks unreadable. It may still leave if all checks of its siblings
   // pass.
   const areFlawless = others.every((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
@@ -89,27 +93,44 @@ function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: Pro
   return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);
 }
 
-/** Returns why the group leaves only faulty nodes. */
-export function riskOfMoving({
-  count,
-  isRescheduled,
-  restartingService: service,
-}: MovableGroup): GroupObstacle | undefined {
-  if (!isRescheduled) return { code: "not-rescheduled" };
-  return count > 1 && service !== undefined ? { code: "restarts-itself", service } : undefined;
+/** Returns why the group leaves only faulty nodes. dependent-jobs.ts has the reason that needs a look at other jobs. */
+export function riskOfMoving(group: MovableGroup): GroupObstacle | undefined {
+  return risksOfMoving(group)[0];
+}
+
+export function risksOfMoving({ count, isRescheduled, restartingService, health, services }: MovableGroup) {
+  const risks: GroupObstacle[] = isRescheduled ? [] : [{ code: "not-rescheduled" }];
+  // A group of one has accepted its outage, which a delay would only lengthen.
+  if (count <= 1) return risks;
+  if (restartingService !== undefined) risks.push({ code: "restarts-itself", service: restartingService });
+  if (health.isUnchecked) risks.push({ code: "no-check" });
+  const undelayed = services.filter(({ hasShutdownDelay }) => !hasShutdownDelay);
+  for (const [task, [{ name }]] of groupByKey(undelayed, (service) => service.task))
+    risks.push({ code: "no-shutdown-delay", service: name, task });
+  return risks;
 }
 
 /**
- * Returns what a replacement would need from the old node. A job plan cannot show this, because it places one more
- * allocation, which has a new index and no predecessor. See the volume checkers in Nomad's scheduler/feasible/feasible.go.
+ * Returns why the group does not even leave a faulty node. That is mostly something that a replacement would need from
+ * the old node. A job plan cannot show this, because it places one more allocation, which has a new index and no
+ * predecessor. See the volume checkers in Nomad's scheduler/feasible/feasible.go.
  */
-export function tieToNode({ volumes, hasStickyDisk }: MovableGroup): GroupObstacle | undefined {
-  for (const { name, isSticky, isPerAllocation, isCsi, isMultiNode } of volumes) {
+export function tieToNode(group: MovableGroup): GroupObstacle | undefined {
+  // If the client loses contact after the stop, Nomad starts the replacement although the old tasks might still run.
+  if (group.mustNotOverlap) return { code: "must-not-overlap" };
+  for (const { name, isSticky, isPerAllocation, isCsi, isMultiNode } of group.volumes) {
     if (isSticky) return { code: "sticky-volume", volume: name };
     if (isPerAllocation) return { code: "per-allocation-volume", volume: name };
     // A plan accepts a writer's claim that the same job holds, although the attachment on another node then fails.
     if (isCsi && !isMultiNode) return { code: "single-node-volume", volume: name };
   }
   // The replacement would lose the data, or wait until it is copied over the bad network.
-  return hasStickyDisk ? { code: "sticky-disk" } : undefined;
+  return group.hasStickyDisk ? { code: "sticky-disk" } : localData(group);
+}
+
+function localData({ volumes, writableMounts: [mount], mayLeaveData }: MovableGroup): GroupObstacle | undefined {
+  if (mayLeaveData) return undefined;
+  const volume = volumes.find(({ isCsi }) => !isCsi);
+  if (volume !== undefined) return { code: "local-data", kind: "host volume", name: volume.name };
+  return mount === undefined ? undefined : { code: "local-data", kind: "mount", name: mount };
 }

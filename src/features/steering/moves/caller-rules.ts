@@ -1,4 +1,5 @@
 /** Decides whether the callers of a group's services can do without one of its allocations. It does no I/O. */
+import { isPrimaryTag } from "../../placement/targets/primaries.js";
 import { type Instance, LEVEL } from "../health/health.js";
 import type { StayReason } from "./stay-reason.js";
 
@@ -29,6 +30,17 @@ export function lackOfStandIns(own: Instances, siblings: readonly Sibling[]): St
     })),
   );
   return reasons.find(({ code }) => code === "serves-alone") ?? reasons[0];
+}
+
+/** Returns a reason if a tag marks the allocation as a primary. A tag that all siblings have too marks nothing. */
+export function primaryRole(own: Instances, siblings: readonly Instances[]): StayReason | undefined {
+  for (const instance of own) {
+    const isLackedBySibling = (tag: string) =>
+      siblings.some((sibling) => counterpartIn(sibling, instance, own)?.tags?.includes(tag) !== true);
+    const tag = instance.tags?.filter(isPrimaryTag).find(isLackedBySibling);
+    if (tag !== undefined) return { code: "is-primary", service: instance.service, tag };
+  }
+  return undefined;
 }
 
 /** Returns a reason if one of the group's services is down everywhere. Nothing would then show that a replacement works. */

@@ -6,7 +6,6 @@ import type { GroupAllocation } from "../../../agents/nomad/steering/allocations
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { LEAVE_BAD_HOSTS_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthReader } from "../health/health-reader.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
@@ -14,11 +13,10 @@ import { JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveSearch, type MoveStep } from "./move-step.js";
 import { failedCall, type Stay } from "./stay.js";
 import { type StayReason, stayText } from "./stay-reason.js";
-import { StopGuard } from "./stop-guard.js";
+import { StopGuard, type StopGuardDeps } from "./stop-guard.js";
 
-export interface EvacuatorDeps {
+export interface EvacuatorDeps extends StopGuardDeps {
   nomad: NomadSteering;
-  health: HealthReader;
   pause: { readonly isPaused: boolean };
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** Gets the log fields for each allocation or job that cannot be moved. */

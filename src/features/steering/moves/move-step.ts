@@ -29,9 +29,8 @@ export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction 
     : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun, allocationId };
 }
 
-export type NamedAllocation = JobName & { group: string; allocationId: string };
+type NamedAllocation = JobName & { group: string; allocationId: string };
 
-/** This text is data: earlier-releases.ts searches the ledgers of old leaders for it. Do not reword it. */
 export function allocationText(allocation: NamedAllocation): string {
   return `Allocation ${allocation.allocationId.slice(0, 8)} of job ${jobText(allocation)}, group ${allocation.group}.`;
 }

@@ -6,11 +6,15 @@ import {
   CROSS_DATACENTERS_META_KEY,
   FOLLOW_META_KEY,
   LEAVE_DATA_META_KEY,
+  MAY_RESTART_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
+import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { formatTimeSpan, formatUtcTime } from "../../../base/text/time-text.js";
 import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } from "../health/health-text.js";
+
+const MAX_NAMED_JOBS = 5;
 
 const REASONS = {
   /** The job file keeps all allocations of the group in place. */
@@ -26,6 +30,16 @@ const REASONS = {
     "restarts-itself": ({ service }: { service: string }) =>
       `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
       'IBRL therefore moves them only if their node is faulty. Give that template change_mode = "signal" with a change_signal, or "noop".',
+    "restarts-others": restartsOthersText,
+    "no-check": () =>
+      "None of the group's services has a check, so a replacement would get requests before it is ready. " +
+      "Add a check to the service that takes the requests.",
+    "no-shutdown-delay": ({ service, task }: { service: string; task?: string | undefined }) =>
+      `The service "${service}" has no effective shutdown_delay, so a move could make requests fail. Add shutdown_delay = "10s" to ` +
+      (task === undefined ? "the group." : `the task "${task}", because a group's delay does not cover it.`),
+    "must-not-overlap": () =>
+      "The group's disconnect block has replace = false, and two copies could run if a client lost contact during a move. " +
+      "Stop the allocation yourself while its client is reachable, or remove that setting.",
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
@@ -39,6 +53,9 @@ const REASONS = {
     "serves-alone": (sibling: Shortfall) =>
       `No other allocation on a good node serves "${sibling.service}". The others are standbys, or are not ready. ` +
       shortfallText(sibling),
+    "is-primary": ({ service, tag }: { service: string; tag: string }) =>
+      `The allocation is a primary, because its service "${service}" has the tag "${tag}", unlike that of another allocation. ` +
+      "To let it move, switch the primary over to an allocation on a better node.",
     "none-serving": ({ service }: { service: string }) =>
       `No allocation on a good node serves "${service}", so the move waits until one does.`,
     "too-few-serving": (sibling: Shortfall) =>
@@ -151,6 +168,22 @@ export function classOf(code: string): StayClass {
   return (Object.keys(REASONS) as StayClass[]).find((name) => Object.hasOwn(REASONS[name], code)) ?? "obstacle";
 }
 
+const HARMS: ReadonlySet<string> = new Set([
+  "not-rescheduled",
+  "restarts-itself",
+  "restarts-others",
+  "no-check",
+  "no-shutdown-delay",
+  "must-not-overlap",
+  "local-data",
+  "is-primary",
+] satisfies StayReason["code"][]);
+
+/** Returns true if the allocation stays because its move is known to do harm, until its owner acts. */
+export function refusesHarm(code: string): boolean {
+  return HARMS.has(code);
+}
+
 export function isWellPlaced({ code }: StayReason): boolean {
   return classOf(code) === "wellPlaced";
 }
@@ -168,6 +201,19 @@ export function failedCallText(call: { namespace: string; error: string; permiss
     `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each ` +
     "namespace that you have named before. If you run sidecars with --enable-placement instead, " +
     "add the permission to their Nomad ACL policy."
+  );
+}
+
+function restartsOthersText(listing: { service: string; jobs: readonly string[]; groups: readonly string[] }): string {
+  const named = (kind: string, names: readonly string[]) => {
+    const list = firstNamesText({ count: names.length, first: names.slice(0, MAX_NAMED_JOBS) });
+    return names.length === 0 ? [] : `the ${kind}${names.length === 1 ? "" : "s"} ${list}`;
+  };
+  const restarted = [named("job", listing.jobs), named("group", listing.groups)].flat().join(", and ");
+  return (
+    `A move would restart ${restarted}, because a template there lists the service "${listing.service}". ` +
+    'Give that template change_mode = "signal" with a change_signal. To accept the restarts instead, ' +
+    `add ${MAY_RESTART_META_KEY} = "true" to the meta of the job or group that has the template.`
   );
 }
 

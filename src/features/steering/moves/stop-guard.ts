@@ -1,4 +1,7 @@
-/** Makes the last check before a stop: it reads whether the rest of the group serves, and whether the job is at rest. */
+/**
+ * Makes the last check before a stop. It reads whether the stop would restart other jobs, whether the rest of the group
+ * serves, and whether the group is being updated.
+ */
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
@@ -7,11 +10,13 @@ import type { HealthOf } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
+import type { DependentJobs } from "./dependent-jobs.js";
 import type { Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
-  nomad: Pick<NomadSteering, "allocations" | "hasActiveDeployment">;
+  nomad: Pick<NomadSteering, "allocations" | "deployingGroups">;
   health: HealthReader;
+  dependents: Pick<DependentJobs, "obstacles">;
   clock: Pick<Clock, "monoMs">;
 }
 
@@ -40,6 +45,9 @@ export class StopGuard {
   /** Rejects with NomadError. */
   async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<SafeStop>> {
     const { group } = stop.allocation;
+    // This comes first, because it can take seconds, which would outdate a reading of health.
+    const [restart] = stop.isOnFaultyNode ? [] : await this.deps.dependents.obstacles(this.job, group, signal);
+    if (restart !== undefined) return { stay: restart };
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
     // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
@@ -58,6 +66,7 @@ export class StopGuard {
     const readAtMs = clock.monoMs();
     const live = (await nomad.allocations(this.job, { signal })).filter((one) => one.isLive && one.group === group);
     const healthOf = await health.read(this.job, live, signal);
-    return { live, healthOf, isDeploying: await nomad.hasActiveDeployment(this.job, { signal }), readAtMs };
+    const deploying = await nomad.deployingGroups(this.job, { signal });
+    return { live, healthOf, isDeploying: deploying.includes(group), readAtMs };
   }
 }

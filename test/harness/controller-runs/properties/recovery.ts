@@ -136,7 +136,8 @@ export class Recovery {
 }
 
 function follows({ spec, count }: ModelGroup): boolean {
-  return spec.job.followsRanks && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
+  const lacksCheck = spec.checks === "none" && spec.hasProxy && count > 1;
+  return spec.job.followsRanks && !lacksCheck && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
 }
 
 function isSpread({ spec, count }: ModelGroup): boolean {

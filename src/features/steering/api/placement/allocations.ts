@@ -8,7 +8,6 @@ import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import { movesIn } from "../../explain/leader-state.js";
 import type { AllocationMove, Ledger } from "../../ledger.js";
-import { isNamedInReason } from "../../moves/earlier-releases.js";
 import type { PageAllocation } from "./fields.js";
 
 export type GroupName = JobName & { group: string };
@@ -38,8 +37,7 @@ export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | un
     const move = moves.get(groupKey(name));
     // A node still lists a stopped allocation during its shutdown_delay.
     const hasLeft = (allocationId: string) =>
-      allocationId === move?.allocationId ||
-      done.some((action) => action.allocationId === allocationId || isNamedInReason({ ...name, allocationId }, action));
+      allocationId === move?.allocationId || done.some((action) => action.allocationId === allocationId);
     const workloads = signed.get(groupKey(name))?.filter(({ id }) => !hasLeft(id)) ?? [];
     return move === undefined ? workloads.map(locate) : withMove(workloads, move);
   };

@@ -33,7 +33,12 @@ async function explained(
   });
   Object.assign(job.allocations.at(-1)!, last);
   const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };
-  const read = await new RankedJobReader({ steering: model.nomad(), userJobs, health: model.health() }).read({
+  const read = await new RankedJobReader({
+    steering: model.nomad(),
+    userJobs,
+    health: model.health(),
+    dependents: model.dependents(),
+  }).read({
     namespace: "default",
     jobId: "api",
   });
@@ -59,7 +64,7 @@ describe("jobExplanationText", () => {
   test.each<Setting & { says: RegExp }>([
     { says: /cluster faults --since 7d.*api-1: No better node has room/s },
     {
-      namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
+      namespaces: [{ name: "default", refusal: "plan: refused", permission: "submit-job" }],
       says: /The dry run does not record any moves for this group.*--follow-namespace default/,
     },
   ])("shows a dry run, and says $says", async ({ says, ...setting }) => {
@@ -112,7 +117,7 @@ describe("jobExplanationText", () => {
 
   test.each<Setting & { says: string }>([
     {
-      namespaces: [{ name: "default", refusal: "plan: the Nomad ACL token lacks namespace:submit-job" }],
+      namespaces: [{ name: "default", refusal: "plan: refused", permission: "submit-job" }],
       says: "hypercore install --follow-namespace default",
     },
     { namespaces: [{ name: "ibrl" }], says: "has not tested its permissions in the namespace default" },
@@ -124,10 +129,16 @@ describe("jobExplanationText", () => {
     expect(text).not.toContain("Running allocations are moved");
   });
 
-  test.each([true, false])("warns of a missing shutdown_delay only if the job has opted in: %s", async (hasOptedIn) => {
-    const text = await explained([1, 2, 2], { Services: [{ Name: "api" }], Tasks: [{ Name: "main" }] }, hasOptedIn);
-    expect(text.includes("Warning: The service api has no effective shutdown_delay")).toBe(hasOptedIn);
-  });
+  test.each([true, false])(
+    "names all missing parts at once, but only if the job has opted in: %s",
+    async (hasOptedIn) => {
+      const text = await explained([1, 2, 2], { Services: [{ Name: "api" }], Tasks: [{ Name: "main" }] }, hasOptedIn);
+      expect(text.includes("Running allocations are not moved. None of the group's services has a check")).toBe(
+        hasOptedIn,
+      );
+      expect(text.includes('Warning: The service "api" has no effective shutdown_delay')).toBe(hasOptedIn);
+    },
+  );
 
   test("says where the leader has located the target", async () => {
     const places = [{ node: "db-1", zone: "b", how: "label" as const, standIns: [] }];

@@ -746,7 +746,8 @@ describe("Evacuator", () => {
     csi("multi-node-multi-writer"),
     csi("multi-node-reader-only"),
     { group: { Volumes: null, EphemeralDisk: { Sticky: false, Migrate: false } } },
-  ])("moves a job with %j", async (options) => {
+  ])("moves a job with ibrl_leave_data and %j", async ({ group }) => {
+    const options = { group: { Meta: { ibrl_leave_data: "true" }, ...group } };
     const model = await withIneligibleNode(4, (m) => m.addJobOnNodes("a", [1, 2, 3], options));
     expect(stops(model)).toEqual(["stop a-2"]);
   });

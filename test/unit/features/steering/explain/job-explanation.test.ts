@@ -95,6 +95,7 @@ function scriptedNomad({
   };
   return {
     reader: new RankedJobReader({
+      dependents: new EligibilityModel(0).dependents(),
       steering: steeringCalls(send),
       userJobs: userJobCalls(send),
       health: new EligibilityModel(0).health(),
@@ -102,6 +103,8 @@ function scriptedNomad({
     filters,
   };
 }
+
+const deploymentOf = (group: string) => ({ Status: "running", TaskGroups: { [group]: { DesiredCanaries: 0 } } });
 
 async function explanationOf(setting: Setting, name = { namespace: "default", jobId: "api" }) {
   return explainRead(await scriptedNomad(setting).reader.read(name), setting);
@@ -324,11 +327,11 @@ describe("both forms of cluster explain, before a failover", () => {
     },
     { group: served("nomad"), onNodes: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
     { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
-    { deployment: { Status: "running", TaskGroups: {} }, follows: "not now", says: "its deployment must end first" },
+    { deployment: deploymentOf("web"), follows: "not now", says: "its deployment must end first" },
     {
-      job: { TaskGroups: [web, { Name: "front", Count: 0, Tasks: [{ Templates }] }] },
-      follows: "yes",
-      says: "Warning: Each move restarts the job api",
+      job: { TaskGroups: [web, { Name: "front", Count: 1, Tasks: [{ Templates }] }] },
+      follows: "no",
+      says: "Running allocations are not moved. A move would restart the group front,",
     },
     {
       group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
@@ -346,6 +349,7 @@ describe("both forms of cluster explain, before a failover", () => {
   test.each<Partial<Setting>>([
     { job: { Meta: {} }, group: { Count: 2 }, onNodes: [1, 2] },
     { group: { Meta: { ibrl_follow_ranks: "false" } } },
+    { deployment: deploymentOf("nightly") },
     { job: { Meta: { ibrl_follow_ranks: "true" }, Datacenters: ["east"] } },
   ])("have no remark on a group that is as its owner wants it: %j", async (setting) => {
     const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
@@ -596,7 +600,7 @@ describe("a crowded client", () => {
     { onNodes: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
     { onNodes: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
     { onNodes: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
-    { onNodes: [1, 1, 3, 4], deployment: { Status: "running", TaskGroups: {} } },
+    { onNodes: [1, 1, 3, 4], deployment: deploymentOf("web") },
   ])("is not reported for %j", async (setting) => {
     expect(await noteOf(setting)).toBeNull();
   });

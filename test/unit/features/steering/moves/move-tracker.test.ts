@@ -67,7 +67,9 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
   });
 
   test("an ordered restart does not hide the failing check", async () => {
-    const { model, replacement, stateAfter } = await afterFirstStop({ group: { Tasks: [{ Name: "main" }] } });
+    const { model, replacement, stateAfter } = await afterFirstStop({
+      group: { ShutdownDelay: 5e9, Tasks: [{ Name: "main" }] },
+    });
     const Events = ["Restart Signaled", "Restarting", "Started"].map((Type, i) => ({ Type, Time: i + 1 }));
     const StartedAt = new Date(model.time.nowMs()).toISOString();
     replacement.fields = { TaskStates: { main: { State: "running", Restarts: 1, StartedAt, Events } } };
@@ -104,9 +106,15 @@ describe("MoveTracker's deadline", () => {
       group: { Tasks: [{ Name: "main", ShutdownDelay: 90e9, KillTimeout: 60e9 }] },
       seconds: 450,
     },
-    { title: "the wait of a group without a check", group: { Services: [{}] }, seconds: 420 },
-  ])("includes $title", async ({ group, seconds }) => {
-    const { replacement, stops, stateAfter } = await afterFirstStop({ group });
+    {
+      title: "the wait of a group without a check",
+      group: { Services: [{}] },
+      seconds: 420,
+      isEvacuated: true,
+      onNodes: [3, 2, 4],
+    },
+  ])("includes $title", async ({ seconds, ...options }) => {
+    const { replacement, stops, stateAfter } = await afterFirstStop(options);
     replacement.fields = { ClientStatus: "pending" };
     expect(await stateAfter(seconds - 10)).toBe("open");
     expect(await stateAfter(20)).toBe("failed");

@@ -3,11 +3,11 @@ import { rankAffinities } from "../../../../../src/features/steering/ranks/block
 import { EligibilityModel, type ModelAllocation } from "../../../../harness/eligibility-model.js";
 
 const RUNNING = { State: "running", Restarts: 0, StartedAt: "2026-01-01T00:00:00Z" };
-const MAIN = { Name: "main" };
+const MAIN = { Name: "main", ShutdownDelay: 5e9 };
 const checked = (Provider: string, check: object = {}) => ({
   Services: [{ Provider, Checks: [{ Name: "http", ...check }] }],
 });
-const withTask = (Lifecycle: object, more = {}) => ({ Tasks: [MAIN, { Name: "extra", Lifecycle, ...more }] });
+const withTask = (Lifecycle: object, more = {}) => ({ Tasks: [MAIN, { ...MAIN, Name: "extra", Lifecycle, ...more }] });
 const tasks = (TaskStates: object) => ({ fields: { TaskStates: { main: RUNNING, ...TaskStates } } });
 const TEMPLATE = "Restart Signaled/Template with change_mode restart re-rendered";
 const events = (...texts: string[]) =>
@@ -20,7 +20,7 @@ function cluster({ motive = "rank", onNodes = [1, 2, 3], group = {} as object })
   const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: motive === "bad node",
     followsRanks: motive === "rank",
-    group: { Affinities: rankAffinities("near"), Tasks: [MAIN], ...checked("consul"), ...group },
+    group: { Affinities: rankAffinities("near"), ShutdownDelay: 5e9, Tasks: [MAIN], ...checked("consul"), ...group },
   });
   if (motive === "bad node") model.setNode(3, "bad");
   model.startFollowingLeader(motive === "bad node" ? "on" : "off", 120_000);
@@ -125,7 +125,6 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
       group: withTask({ Hook: "prestart" }, checked("consul")),
       sibling: tasks({ extra: { State: "dead", Restarts: 0 } }),
     },
-    { title: "has a service without a check", group: { Services: [{}] }, sibling: { checks: {} } },
     {
       title: "has one result for two equal checks in Nomad",
       group: { Services: [...checked("nomad").Services, ...checked("nomad").Services] },
@@ -180,6 +179,13 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     expect(await play({ title: "", group })).toEqual(motive === "rank" ? [] : ["stop api-2"]);
   });
 
+  test("a deployment that lists only another group holds nothing back", async () => {
+    const { model, job, stops } = cluster({ motive });
+    Object.assign(job, { deployment: "running", deployedGroup: "nightly" });
+    await model.passSeconds(210);
+    expect(stops()).toEqual(["stop api-2"]);
+  });
+
   test("stops nothing if the deployment cannot be read", async () => {
     expect(await play({ title: "", fault: (model) => model.failures.set("deployment api", "permission") })).toEqual([]);
   });
@@ -214,7 +220,8 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     },
   ])("counts a sibling only after $title", async ({ minHealthySeconds, restarts, seconds, group }) => {
     const { model, job, stops } = cluster({
-      motive,
+      // A group without a check leaves only a bad node.
+      motive: group === undefined ? motive : "bad node",
       group: { Update: { MinHealthyTime: minHealthySeconds * 1e9 }, ...group },
     });
     await model.passSeconds(110);
@@ -260,7 +267,7 @@ describe("StopGuard with failing allocations that should move", () => {
 describe("StopGuard and what callers get", () => {
   const [UP, WARN, DOWN] = [{ ready: "passing" }, { ready: "warning" }, { ready: "critical" }] as const;
   const READY = { Checks: [{ Name: "ready", OnUpdate: "ignore" }] };
-  const CONNECT = { Connect: { SidecarService: {} } };
+  const CONNECT = { Connect: { SidecarService: {} }, ...READY };
   type Services = NonNullable<ModelAllocation["services"]>;
   const web = (...all: Services[string][]) => all.map((checks) => ({ web: checks }));
   const proxied = (proxy: Services[string], checks = {}) => ({ web: checks, "web-sidecar-proxy": proxy });
@@ -311,10 +318,10 @@ describe("StopGuard and what callers get", () => {
       [{ OnUpdate: "ignore", Checks: [{ Name: "r${X}y" }] }],
       web(UP, DOWN, DOWN),
     ],
-    ["working proxies", "moves", [CONNECT], [proxied(UP), proxied(UP), proxied(UP)]],
-    ["a sibling's broken proxy", "unhealthy", [CONNECT], [proxied(DOWN), proxied(UP), proxied(UP)]],
-    ["hidden proxies", "health-unknown", [CONNECT], web({}, {}, {})],
-    ["a standby with a proxy", "moves", [{ ...CONNECT, ...READY }], [proxied(UP, UP), meshStandby, meshStandby]],
+    ["working proxies", "moves", [CONNECT], [proxied(UP, UP), proxied(UP, UP), proxied(UP, UP)]],
+    ["a sibling's broken proxy", "unhealthy", [CONNECT], [proxied(DOWN, UP), proxied(UP, UP), proxied(UP, UP)]],
+    ["hidden proxies", "health-unknown", [CONNECT], web(UP, UP, UP)],
+    ["a standby with a proxy", "moves", [CONNECT], [proxied(UP, UP), meshStandby, meshStandby]],
   ])("%s: %s", async (_, expected, declared, registered) => {
     expect(await outcome(serving(declared, registered))).toBe(expected);
   });

@@ -1,0 +1,133 @@
+/** Tests in virtual time that the leader makes no move that is known to do harm. */
+import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+
+const DELAY = { ShutdownDelay: 7e9 };
+const SERVICE = { Services: [{ Name: "web", Checks: [{ Name: "http" }] }] };
+const PROXY = { Name: "proxy", Lifecycle: { Hook: "prestart", Sidecar: true } };
+const main = (fields: object = {}) => ({ Name: "main", ...fields });
+
+interface Setup {
+  /** The allocation on node 3 should leave it for its rank, for its fault, or because the node is ineligible. */
+  motive?: "rank" | "fault" | "ineligible";
+  group?: object;
+  onNodes?: number[];
+  prepare?: (model: EligibilityModel) => unknown;
+}
+
+/** Returns "moves", or the sentence that says why the allocation stays. */
+async function outcome({ motive = "rank", group = {}, onNodes = [1, 2, 3], prepare }: Setup): Promise<string> {
+  const model = new EligibilityModel(4);
+  model.ranks = [1, 1, motive === "rank" ? 3 : 6, 1];
+  if (motive !== "rank") model.setNode(3, "bad");
+  model.addJobOnNodes("cart", onNodes, {
+    followsRanks: motive !== "ineligible",
+    group: { Affinities: rankAffinities("near"), ...SERVICE, ...DELAY, Tasks: [main()], ...group },
+  });
+  prepare?.(model);
+  model.startFollowingLeader(motive === "ineligible" ? "on" : "off", 60_000);
+  await model.passSeconds(240);
+  expect(model.errors).toEqual([]);
+  if (model.calls.some((call) => call.startsWith("stop cart"))) return "moves";
+  const { following, refusals = [] } = await model.ledger();
+  return [...(following?.stays ?? []), ...refusals].map(({ reason }) => reason).join(" ") || "stays";
+}
+
+async function expectToLeaveOnlyFaultyNodes(setup: Setup, reason: RegExp): Promise<void> {
+  expect(await outcome(setup)).toMatch(reason);
+  expect(await outcome({ ...setup, motive: "fault" })).toBe("moves");
+  expect(await outcome({ ...setup, motive: "ineligible" })).toBe("moves");
+}
+
+describe("a group with services", () => {
+  const NO_DELAY = { ShutdownDelay: null };
+
+  test.each([
+    { group: { Services: [{ Name: "web" }] }, remedy: /Add a check/ },
+    { group: NO_DELAY, remedy: /"web" has no effective .* to the group\.$/ },
+    { group: { ...NO_DELAY, Tasks: [main(), { ...PROXY, ...DELAY }] }, remedy: /to the group\.$/ },
+    { group: { Services: null, Tasks: [main(SERVICE)] }, remedy: /to the task "main"/ },
+  ])("leaves only a faulty node, and is told $remedy (case %#)", async ({ group, remedy }) => {
+    const prepare = (model: EligibilityModel) => {
+      const TaskStates = Object.fromEntries(
+        ["main", "proxy"].map((name) => [name, { State: "running", Restarts: 0, StartedAt: "2026-01-01T00:00:00Z" }]),
+      );
+      for (const one of model.jobs.get("cart")!.allocations) one.fields = { TaskStates };
+    };
+    await expectToLeaveOnlyFaultyNodes({ group, prepare }, remedy);
+  });
+
+  test.each<Setup & { title: string }>([
+    { title: "a check and the group's delay" },
+    { title: "a delay in each main task", group: { ...NO_DELAY, Tasks: [main(DELAY)] } },
+    { title: "a service and a delay in its task", group: { Services: null, Tasks: [main({ ...SERVICE, ...DELAY })] } },
+    { title: "no service", group: { ...NO_DELAY, Services: null } },
+    {
+      title: "one allocation, and neither a check nor a delay",
+      group: { ...NO_DELAY, Services: [{ Name: "web" }], Meta: { ibrl_min_healthy: "0" } },
+      onNodes: [3],
+    },
+  ])("follows with $title", async (setup) => {
+    expect(await outcome(setup)).toBe("moves");
+  });
+});
+
+describe("a group whose service another job's template lists", () => {
+  const Templates = [{ EmbeddedTmpl: '{{ range service "web" }}', ChangeMode: "restart" }];
+  const withBalancer = (Meta: object) => ({
+    prepare: (model: EligibilityModel) =>
+      model.addJobOnNodes("balancer", [4], { hasMeta: false, group: { Meta, Tasks: [main({ Templates })] } }),
+  });
+
+  test("leaves only a faulty node", async () => {
+    await expectToLeaveOnlyFaultyNodes(withBalancer({}), /restart the job balancer, .*ibrl_may_restart = "true"/);
+  });
+
+  test("follows if that job accepts the restarts", async () => {
+    expect(await outcome(withBalancer({ ibrl_may_restart: "true" }))).toBe("moves");
+  });
+});
+
+describe.each(["consul", "nomad"])("an allocation with tags in the registry of %s", (Provider) => {
+  const tagged = (...tags: string[][]): Setup => ({
+    group: { Services: [{ ...SERVICE.Services[0], Provider }] },
+    prepare: (model) => model.jobs.get("cart")!.allocations.forEach((one, i) => (one.tags = tags[i] ?? [])),
+  });
+
+  test.each([
+    { tags: [["replica"], ["replica"], ["v7", "Master"]], tag: "Master" },
+    { tags: [[], ["active"], ["active"]], tag: "active" },
+  ])("leaves only a faulty node if the tags are $tags", async ({ tags, tag }) => {
+    await expectToLeaveOnlyFaultyNodes(tagged(...tags), new RegExp(`"web" has the tag "${tag}".* switch the primary`));
+  });
+
+  test.each([
+    { tags: [["primary"], ["replica"], ["replica"]] },
+    { tags: [["active"], ["active"], ["active"]] },
+    { tags: [[], [], ["blue"]] },
+  ])("follows if the tags are $tags", async ({ tags }) => {
+    expect(await outcome(tagged(...tags))).toBe("moves");
+  });
+});
+
+describe("a group that does not even leave a faulty node", () => {
+  const VOLUME = { Volumes: { spool: { Type: "host" } } };
+
+  test.each([
+    { group: { Disconnect: { Replace: false } }, reason: /replace = false, and two copies could run/ },
+    { group: { PreventRescheduleOnLost: true }, reason: /two copies could run/ },
+    { group: VOLUME, reason: /"spool" would stay behind.* ibrl_leave_data/ },
+    { group: { Tasks: [main({ Config: { volumes: ["/srv/mail:/mail"] } })] }, reason: /"\/srv\/mail" would stay/ },
+  ])("is told $reason", async ({ group, reason }) => {
+    expect(await outcome({ group, motive: "ineligible" })).toMatch(reason);
+    expect(await outcome({ group, motive: "fault" })).not.toBe("moves");
+    expect(await outcome({ group })).not.toBe("moves");
+  });
+
+  test.each([{ Disconnect: { Replace: true } }, { ...VOLUME, Meta: { ibrl_leave_data: "true" } }])(
+    "leaves it with %j",
+    async (group) => {
+      expect(await outcome({ group, motive: "ineligible" })).toBe("moves");
+    },
+  );
+});
