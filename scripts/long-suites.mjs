@@ -6,10 +6,19 @@ import { root } from "./children.mjs";
 
 const long = (...names) => names.map((name) => `test/long/${name}.test.ts`);
 
+/** Returns the test files below the directory whose source matches. */
+const testsWith = (directory, pattern) =>
+  readdirSync(join(root, directory), { recursive: true })
+    .map((name) => `${directory}/${name}`)
+    .filter((file) => file.endsWith(".test.ts") && pattern.test(readFileSync(join(root, file), "utf8")));
+
 /** The unit tests of which `npm test` runs only a sample of the cases. */
-const SAMPLED_TESTS = readdirSync(join(root, "test/unit"), { recursive: true })
-  .map((name) => `test/unit/${name}`)
-  .filter((file) => file.endsWith(".test.ts") && readFileSync(join(root, file), "utf8").includes("/sampling.js"));
+const SAMPLED_TESTS = testsWith("test/unit", /\/sampling\.js/);
+
+/** The files whose cluster HYPERCORE_TEST_SECURED changes. The others, such as those of the install, choose their own. */
+const SECURABLE_TESTS = ["test/integration", "test/e2e"].flatMap((directory) =>
+  testsWith(directory, /startTestCluster|\.startCluster\(|\/workload-cluster\.js/),
+);
 
 /**
  * A suite runs either the paths in `tests` or the script in `command`, with the variables in `env`. `needs` leaves out
@@ -29,12 +38,12 @@ export const LONG_SUITES = [
   {
     name: "secured",
     purpose:
-      "Repeats every cluster test on a Consul with ACLs and TLS. To do that for one file, set " +
+      "Repeats the tests of `startTestCluster()` on a Consul with ACLs and TLS. To do that for one file, set " +
       "`HYPERCORE_TEST_SECURED=1` for `npm test`.",
     needs: ["root", "micromamba"],
     minutes: 70,
     alone: true,
-    tests: ["test/integration", "test/e2e", ...long("churn", "placement-spread", "restarts")],
+    tests: [...SECURABLE_TESTS, ...long("churn", "placement-spread", "restarts")],
     env: { HYPERCORE_TEST_SECURED: "1" },
   },
   {
@@ -128,7 +137,7 @@ export const LONG_SUITES = [
   },
   {
     name: "prices",
-    purpose: "Tests placement by price and failover beside a placer of release 0.4.",
+    purpose: "Tests placement by price and failover beside a placer of the last release.",
     needs: ["root"],
     minutes: 5,
     tests: long("prices"),
@@ -136,11 +145,11 @@ export const LONG_SUITES = [
   {
     name: "ranks",
     purpose:
-      "Tests `--nomad-policies` with stored policies, leaders of releases 0.5 and 0.6, and without sidecars or " +
+      "Tests `--nomad-policies` with stored policies, a leader of the last release, and without sidecars or " +
       "Consul.",
     needs: ["root"],
-    minutes: 15,
-    tests: long("ranks", "rank-handover"),
+    minutes: 5,
+    tests: long("ranks"),
   },
   {
     name: "rank-writes",
@@ -363,7 +372,7 @@ export const LONG_SUITES = [
     purpose:
       "Checks the cost of known traffic from Docker, bridge and host jobs, behind a firewall and through tunnels. " +
       "It also checks incomplete bills, and monthly totals across a restart, a month's end and a destroyed node, " +
-      "beside release 0.5.",
+      "beside the last release.",
     needs: ["root", "micromamba", "docker.io"],
     minutes: 25,
     tests: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills", "monthly-bill"),
@@ -371,7 +380,7 @@ export const LONG_SUITES = [
   {
     name: "reused-names",
     purpose:
-      "Passes a name from machine to machine with ACLs, beside release 0.10, and checks trust, the bill and " +
+      "Passes a name from machine to machine with ACLs, beside the last release, and checks trust, the bill and " +
       "pruning.",
     needs: ["root"],
     minutes: 10,
@@ -395,10 +404,10 @@ export const LONG_SUITES = [
   },
   {
     name: "scans",
-    purpose: "Tests scans behind the kernel's rate limits, and beside sidecars of versions 0.2 and 0.3.",
+    purpose: "Tests scans behind the kernel's rate limits, and beside sidecars of the last release.",
     needs: ["root"],
-    minutes: 40,
-    tests: long("paced-scans", "update-to-scans"),
+    minutes: 25,
+    tests: long("paced-scans"),
   },
   {
     name: "setup-faults",
@@ -455,12 +464,12 @@ export const LONG_SUITES = [
   {
     name: "failed-updates",
     purpose:
-      "Lets updates of the last release fail on Nomad 1.11.3 with ACLs, and expects each to be reverted: after an " +
-      "interrupted run, beside an old client, and after Nomad's own revert.",
+      "Updates an install of the last release with its keys, policies, bills and incidents, on Nomad 1.11.3 with ACLs. " +
+      "Other updates fail and must be reverted: after an interrupted run, beside an old client, and after Nomad's own revert.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 20,
     gate: true,
-    tests: long("failed-updates"),
+    tests: long("update", "failed-updates"),
   },
   {
     name: "controller",

@@ -35,7 +35,7 @@ export interface NodeSettings {
   /** The task drivers that Nomad may use besides exec and raw_exec. */
   drivers?: readonly OptionalDriver[];
   /** Turns on TLS and ACLs in Consul. The function keeps the certificates and tokens in a new `directory`. */
-  secured?: (consul: Program, directory: string, datacenter: string) => Promise<ClusterSecurity>;
+  secured?: ((consul: Program, directory: string, datacenter: string) => Promise<ClusterSecurity>) | undefined;
   /** The datacenter's name, "dc1" by default. */
   datacenter?: string;
   /** Names each node. The default names are "node-1", "node-2" and so on. */

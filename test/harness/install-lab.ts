@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { eventually } from "./cluster.js";
-import { printedCommands } from "./how-to-pages.js";
+import { printedBlock, printedCommands } from "./how-to-pages.js";
 import { Journey, WAIT } from "./journey.js";
 import { ranksOf } from "./readers.js";
 
@@ -10,6 +10,13 @@ export const fromInstallPage = (text: string) => printedCommands("install-as-nom
 
 /** The cluster's Consul asks for a client certificate if it is secured. */
 export const CERTIFICATE_FLAGS = "--client-consul-cert client.pem --client-consul-key client-key.pem";
+
+/** Returns the manual's configuration of a Nomad agent that allows the traffic meter. */
+export function allowingMeter() {
+  const manual = printedBlock("report-traffic.md", "hcl", "allow_caps = [");
+  const allow_caps: unknown = JSON.parse(/allow_caps = (\[.*?\])/s.exec(manual)?.[1] ?? "");
+  return { plugin: [{ exec: [{ config: [{ allow_caps }] }] }] };
+}
 
 export class InstallLab extends Journey {
   /** Returns what the command has printed to both streams. Throws if it fails. */
@@ -72,9 +79,9 @@ export class InstallLab extends Journey {
   }
 
   /** Pastes the output of `policy render` into a job, and runs it. */
-  async runSteeredJob(name: string, policy: string, count: number): Promise<void> {
+  async runSteeredJob(name: string, policy: string, count: number, command = "hypercore"): Promise<void> {
     const task = 'task "main" {\ndriver = "exec"\nconfig {\ncommand = "/usr/bin/sleep"\nargs = ["86400"]\n}\n}';
-    const blocks = await this.run(`hypercore policy render ${policy} --count ${count}`);
+    const blocks = await this.run(`${command} policy render ${policy} --count ${count}`);
     const job = `job "${name}" {\n${blocks}group "${name}" {\ncount = ${count}\n${task}\n}\n}\n`;
     writeFileSync(join(this.folder.path, `${name}.nomad.hcl`), job);
     await this.run(`nomad job run -detach ${name}.nomad.hcl`);

@@ -124,7 +124,8 @@ export class JobLab {
       nomad: "later",
       sidecars: false,
       folderPrefix: FOLDER_PREFIX,
-      ...(this.secured && { secured: securedBy(rules, this.layout.usesAutoEncrypt) }),
+      // The shell of an unsecured lab has no token, so HYPERCORE_TEST_SECURED must not apply.
+      secured: this.secured ? securedBy(rules, this.layout.usesAutoEncrypt) : undefined,
       ...(runsProxies && { env: { ...localEnvironment(), PATH: this.env["PATH"] } }),
       consulConfig: (index) => ({
         ...(runsProxies && { ports: { grpc: 8502 } }),

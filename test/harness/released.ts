@@ -1,4 +1,4 @@
-/** Builds earlier releases from the Git history, for tests of clusters that run mixed versions. */
+/** Builds earlier releases from the Git history, for tests of updates and of clusters that run mixed versions. */
 import { execFile, execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import {
@@ -19,31 +19,20 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TEST_CACHE } from "./needs.js";
 import { packagesFor } from "./release-packages.js";
 
-const FIRST_RELEASE = "bab812383d03e9df1f17e569261726a07360758a";
-/** Release 0.2 is the last release whose sidecars do not scan links. */
-export const RELEASE_0_2 = "33d0764bc9a3781d0092f2a8a7bd33485d934691";
-/** Release 0.3 is the last release whose sidecars send their scans in bursts. */
-export const RELEASE_0_3 = "b53daffbc817594e6c5ef21f702fb6494eaabc28";
-/** Release 0.4 is the first release that stores incidents and silences. */
-export const RELEASE_0_4 = "e10e4d226cdf554e203873f78cbb75ef7c665a9e";
-/** Release 0.5 is the last release without ranks in Nomad, monthly traffic totals and uptime. */
-export const RELEASE_0_5 = "d7fda7bb4512df3350b887b5ea6dd55364e85baa";
 /** Release 0.6 is the last release that ranks the nodes of each Nomad datacenter separately. */
 export const RELEASE_0_6 = "2faa1a6fe5fa02c04dd43758925ce55983e0c01a";
-/** Release 0.7 is the last release without `hypercore install` and controllers. */
-export const RELEASE_0_7 = "44b8d0160e6fb041c6ad5a99f64da57dd21de562";
-/** Release 0.8 is the only release whose install changes the files of running tasks. */
+/** Tests update an install of this release, which stored its files and tokens in other variables. */
 export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
-/** Release 0.10 is the last release that keeps its program on a sticky disk. */
+/** Tests update an install of this release, which stored its program on the sticky disk. */
 export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
-/** Release 0.11 is the last release whose install registers port 0 in Consul. */
+/** Tests update an install of this release, which stored an invalid address for the controllers' node in Consul. */
 export const RELEASE_0_11 = "c6c93c8f1dad0a123075e1df74c5c1630706893a";
-/** CI and bench/against-release.ts run beside this release, from which users update. */
+/** Only the programs of this release must work beside the current ones. Users update from it. */
 export const LAST_RELEASE = "4ac27bf7";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
-export function whyNoRelease(commit = FIRST_RELEASE): string | null {
+export function whyNoRelease(commit: string): string | null {
   try {
     execFileSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: projectRoot(), stdio: "ignore" });
     return null;
@@ -53,7 +42,7 @@ export function whyNoRelease(commit = FIRST_RELEASE): string | null {
 }
 
 /** Copies the built release into the folder, and returns its directory, for `Host.project`. */
-export async function builtRelease(folder: RunFolder, commit = FIRST_RELEASE): Promise<string> {
+export async function builtRelease(folder: RunFolder, commit: string): Promise<string> {
   const project = join(folder.path, `released-${commit.slice(0, 7)}`);
   // The test gets a copy, because it may change the release or run it as another user.
   await run("cp", ["-a", `${await cachedRelease(commit)}/.`, project]);

@@ -7,8 +7,7 @@ import { chmodSync, chownSync, existsSync, mkdirSync, readFileSync, writeFileSyn
 import { join } from "node:path";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
-import { printedBlock } from "../harness/how-to-pages.js";
-import { CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
+import { allowingMeter, CERTIFICATE_FLAGS, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -47,9 +46,7 @@ describe("the job of an install", () => {
   beforeAll(async () => {
     scratch = tempDir("ibrl-deployment-");
     chmodSync(scratch, 0o711); // `identity adopt` writes to a volume as the volume's owner.
-    const manual = printedBlock("report-traffic.md", "hcl", "allow_caps = [");
-    const allow_caps: unknown = JSON.parse(/allow_caps = (\[.*?\])/s.exec(manual)?.[1] ?? "");
-    const nomadConfig = { plugin: [{ exec: [{ config: [{ allow_caps }] }] }] };
+    const nomadConfig = allowingMeter();
     const layout = { nodes: 2, servers: 1, rules: SHIPPED_RULES, nomadHasTls: true, nomadConfig } as const;
     lab = new InstallLab(await newerNomad(), true, layout);
     for (const index of INDEXES) {

@@ -29,11 +29,11 @@ import {
 import { securedBy } from "../harness/consul-security.js";
 import { metric } from "../harness/observe.js";
 import { waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, LAST_RELEASE, RELEASE_0_8, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { scenario } from "../harness/scenario.js";
 import { environmentWithRules, refusals } from "../harness/secured.js";
 
-const { step } = scenario(whyNoRelease(RELEASE_0_8) ?? whyNoRelease(LAST_RELEASE), 600_000);
+const { step } = scenario(whyNoRelease(LAST_RELEASE), 600_000);
 const PATIENTLY = { timeoutMs: 180_000, everyMs: 1_000 };
 const COST = "cost-optimized";
 const PLACEMENT_FLAGS = [`--nomad-policies=${COST}`, "--job-drivers=raw_exec"];
@@ -257,17 +257,12 @@ describe("hypercore controller", () => {
     }
   });
 
-  step("confirms a pause, of which a leader of release 0.8 knows nothing", async () => {
+  step("continues a pause that a leader of the last release has confirmed", async () => {
     const operator = await environmentWithRules(cluster, "on-call", policyOf("reader") + policyOf("operator"));
-    const warning = /no placement leader has confirmed/;
-    await restartSidecar(1, ["--beacon-price=0.09", ...PLACER_FLAGS], await builtRelease(folder, RELEASE_0_8));
+    await restartSidecar(1, ["--beacon-price=0.09", ...PLACER_FLAGS], released);
     await Promise.all(controllers.map((one) => one.stop()));
     await waitForHolder("node-2");
-    expect(await runCli(["cluster", "pause", "--for=20m"], operator)).toMatchObject({
-      code: 1,
-      stderr: expect.stringMatching(warning),
-    });
-    await eventually(async () => expect(await statusText()).toMatch(warning), PATIENTLY);
+    expect(await runCli(["cluster", "pause", "--for=20m"], operator)).toMatchObject({ code: 0 });
     await Promise.all(controllers.map((one) => one.restart()));
     await restartSidecar(1, ["--beacon-price=0.09"]);
     await eventually(async () => expect(await statusText()).toContain("Moves are paused until"), PATIENTLY);

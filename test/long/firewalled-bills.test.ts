@@ -18,7 +18,7 @@ import { SAVE_FIREWALL_COMMAND } from "../../src/features/traffic/meter/meter-lo
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, quiet } from "../harness/cluster.js";
 import { type DockerEngine, whyNoDocker } from "../harness/docker-engine.js";
-import { printedBlock } from "../harness/how-to-pages.js";
+import { allowingMeter } from "../harness/install-lab.js";
 import { type Allocation, FOLDER_PREFIX } from "../harness/job-lab.js";
 import { missing, pathOfTool, testUnless } from "../harness/needs.js";
 import type { Namespace } from "../harness/netns.js";
@@ -147,8 +147,6 @@ async function wireHosts(): Promise<void> {
 }
 
 async function startAgents(docker: DockerEngine): Promise<void> {
-  const manual = printedBlock("report-traffic.md", "hcl", "allow_caps = [");
-  const allow_caps: unknown = JSON.parse(/allow_caps = (\[.*?\])/s.exec(manual)?.[1] ?? "");
   cluster = await lab.startCluster({
     nodes: 1,
     nomad: "later",
@@ -161,7 +159,7 @@ async function startAgents(docker: DockerEngine): Promise<void> {
       plugin: [
         { docker: [{ config: [{ endpoint: docker.endpoint, gc: [{ image: false }] }] }] },
         { raw_exec: [{ config: [{ enabled: true }] }] },
-        { exec: [{ config: [{ allow_caps }] }] },
+        ...allowingMeter().plugin,
       ],
     }),
   });

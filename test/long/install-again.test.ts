@@ -15,12 +15,11 @@ const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoRelease(RELEASE_0_8) ?? missi
 const { step } = scenario(whyNot, TIMEOUT_MS);
 const scratch = testRunFolder();
 let lab: InstallLab;
-let oldCommand: string;
 let before: string[];
 let keys: string[];
 
 beforeAll(async () => {
-  oldCommand = join(await builtRelease(scratch, RELEASE_0_8), "bin/run.js");
+  const oldCommand = join(await builtRelease(scratch, RELEASE_0_8), "bin/run.js");
   lab = new InstallLab(await newerNomad(), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
   await lab.start();
   before = await lab.inventory();
@@ -35,11 +34,10 @@ afterAll(async () => {
   await scratch.remove();
 }, TIMEOUT_MS);
 
-/** Gives the command a wrong CA, expects one sidecar to keep its own, and returns the command's messages. */
-async function failWithWrongCa(command: string): Promise<string> {
+step("a wrong CA during the update from 0.8 reaches one client, and the message names the flag", async () => {
   const running = await lab.sidecarIds();
   const { code, stdout, stderr } = await lab.attempt(
-    `${command} install --yes --timeout 45 --client-consul-ca new-ca.pem`,
+    "hypercore install --yes --timeout 45 --client-consul-ca new-ca.pem",
   );
   expect({ code, stderr }).toMatchObject({ code: 1 });
   const untouched = (await lab.sidecarIds()).filter((id) => running.includes(id));
@@ -47,11 +45,7 @@ async function failWithWrongCa(command: string): Promise<string> {
   expect(await lab.run(`nomad alloc exec ${untouched[0]} /usr/bin/cat /secrets/consul_ca`)).toContain(
     await lab.run("cat old-ca.pem"),
   );
-  return stdout + stderr;
-}
-
-step("a wrong CA during the update from 0.8 reaches one client, and the message names the flag", async () => {
-  expect(await failWithWrongCa("hypercore")).toMatch(
+  expect(stdout + stderr).toMatch(
     /consul-ca-file is replaced[^]*^node-\d.*certificate.*--client-consul-ca[^]*install options were reverted.*\n.*healthy again/m,
   );
 });
@@ -61,6 +55,7 @@ step("the manual's file with both CAs completes the update, with the same keys, 
   expect(await lab.keysWith("exec", 2)).toEqual(keys);
   await lab.run("curl -fsS http://127.0.0.1:8021/readyz");
   await lab.expectRanks("cost-optimized", "21");
+  expect(await lab.inventory()).not.toContain("vars nomad/jobs/hypercore-ibrl/sidecar");
 });
 
 step("a controller that comes up after Nomad's deadline does not hold up the update", async () => {
@@ -104,11 +99,6 @@ step("a plan that another run has overtaken changes nothing", async () => {
   expect(await lab.run("nomad job inspect hypercore-ibrl; nomad var get hypercore-ibrl/install")).not.toContain(
     '"0.77"',
   );
-});
-
-step("a wrong CA from the command of 0.8 reaches one client too, and the old value undoes it", async () => {
-  await failWithWrongCa(oldCommand);
-  expect(await lab.install("--client-consul-ca both-cas.pem")).toContain("IBRL runs on 2 clients");
 });
 
 step("after a failed deployment, the command itself stops a bad update", async () => {

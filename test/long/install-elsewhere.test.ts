@@ -111,11 +111,10 @@ describe("without volumes", () => {
     lab.publish(readFileSync(join(lab.folder.path, "next.tgz")));
   }
 
-  step("keeps its keys through two updates of release 0.10, and the way back", async () => {
+  step("keeps its keys through two updates of release 0.10", async () => {
     const release = await builtRelease(scratch, RELEASE_0_10);
     await publishAs("hypercore-ibrl-1", release);
-    const oldInstall = `${release}/bin/run.js install --yes --no-placement --url ${lab.env["URL"]}`;
-    await lab.run(oldInstall);
+    await lab.run(`${release}/bin/run.js install --yes --no-placement --url $URL`);
     const keys = await lab.keysWith("exec", 2);
     for (const name of ["hypercore-ibrl-2", "hypercore-ibrl-3"]) {
       await publishAs(name, builtProject());
@@ -126,7 +125,6 @@ describe("without volumes", () => {
       );
       expect(await lab.run(`nomad alloc exec ${id} /local/hypercore identity show`)).toContain(keys[0]);
     }
-    expect(await lab.run(`${oldInstall} --downgrade`)).toContain("IBRL runs on 2 clients");
     expect(await lab.keysWith("exec", 2)).toEqual(keys);
   });
 });

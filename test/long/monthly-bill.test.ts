@@ -1,6 +1,6 @@
 /**
  * Sends known numbers of bytes from jobs under two tariffs, and checks the bills of two months across a restart,
- * a key rotation, the month's end and a destroyed node. The third node runs release 0.5.
+ * a key rotation, the month's end and a destroyed node. The third node runs the last release.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -12,7 +12,7 @@ import { launchBrowser } from "../harness/browser.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_5, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { tariffFlags } from "../harness/tariffs.js";
 import { nomadJob } from "../harness/nomad-job.js";
 
@@ -29,7 +29,7 @@ const TARIFFS = [tariffFlags("AWS"), tariffFlags("Google Cloud"), ["--beacon-pri
 const MONTH_END_MS = startOfMonth(Date.now(), 2);
 const LAST_MONTH = ["--since=last-month", "--until=this-month"];
 
-const test = testUnless(whyNoLab ?? missing("nft", "curl", "chromium") ?? whyNoRelease(RELEASE_0_5));
+const test = testUnless(whyNoLab ?? missing("nft", "curl", "chromium") ?? whyNoRelease(LAST_RELEASE));
 let folder: RunFolder;
 let lab: Lab;
 let aws: Host;
@@ -102,7 +102,7 @@ beforeAll(async () => {
   await lab.preventRetransmissions();
   folder = testRunFolder();
   [aws, google, old] = lab.hosts as [Host, Host, Host];
-  old.project = await builtRelease(folder, RELEASE_0_5);
+  old.project = await builtRelease(folder, LAST_RELEASE);
   writeFileSync(join(folder.path, "upload"), Buffer.alloc(16 * MIB));
   await aws.router.exec("ip", "address", "add", PUBLIC_ADDRESS, "dev", "eth0");
   await aws.router.start("internet", process.execPath, "-e", SERVER);
@@ -123,7 +123,7 @@ afterAll(async () => {
 }, TIMEOUT_MS);
 
 test(
-  "cluster usage: releases 0.5 and later get the same amounts from each other's reports",
+  "cluster usage: this release and the last one get the same amounts from each other's reports",
   async () => {
     const sinceMs = labNowMs() - PERIOD_MS;
     await send(40);
@@ -188,11 +188,10 @@ test(
     const both = await usage("--since=last-month", "--by=job");
     expect(both.months.map(({ node }) => node)).toEqual(expect.arrayContaining([aws.name, google.name]));
     expect(both.missing.flatMap(({ nodes, reason }) => nodes.map((node) => `${node} ${reason}`))).toEqual(
-      expect.arrayContaining(["host-1 not-started", "host-1 gap", "host-2 left", "host-3 hours-only"]),
+      expect.arrayContaining(["host-1 not-started", "host-1 gap", "host-2 left"]),
     );
     const legacy = both.rows.find(({ job }) => job === "legacy");
-    expect(legacy).toMatchObject({ earlierRelease: true, incomplete: true });
-    expect(Number(legacy?.amountUsd) / ((0.05 * 20 * MIB) / 1e9)).toBeCloseTo(1, 1);
+    expect(Number(legacy?.amountUsd) / ((0.05 * 40 * MIB) / 1e9)).toBeCloseTo(1, 1);
   },
   TIMEOUT_MS,
 );

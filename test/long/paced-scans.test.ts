@@ -1,5 +1,5 @@
 /**
- * Tests paced scans on a real kernel: behind rate limits, beside sidecars of release 0.3, and with the faults that take
+ * Tests paced scans on a real kernel: behind rate limits, beside the last release, and with the faults that take
  * too long for test/integration/lab-gray-faults.test.ts. bench/firewall-rates.ts has the rate limits with 13 nodes.
  */
 import { readFileSync } from "node:fs";
@@ -15,7 +15,7 @@ import * as faults from "../harness/lab-faults.js";
 import { limitRates, takeFirewallCounts } from "../harness/lab-firewall.js";
 import { pageOf } from "../harness/lab-outputs.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, RELEASE_0_3, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 
 const test = testUnless(whyNoLab ?? missing("nft"));
 const WITHIN = { timeoutMs: 360_000, everyMs: 2_000 };
@@ -176,11 +176,11 @@ test(
   TEST_TIMEOUT_MS,
 );
 
-testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_3))(
-  "release 0.3: is never asked to scan, agrees on a fault, and scans or is scanned with either command",
+testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE))(
+  "the last release: agrees on a fault, and scans or is scanned with either command",
   async () => {
     folders.push(testRunFolder());
-    const [released, current] = [await builtRelease(folders.at(-1)!, RELEASE_0_3), builtProject()];
+    const [released, current] = [await builtRelease(folders.at(-1)!, LAST_RELEASE), builtProject()];
     const hosts = await startHosts(4, (host) => (host.project = released));
     // Consul's server is updated, one node is updated and rolled back, and one is updated last.
     const [first, rolledBack, old, last] = hosts;
@@ -202,19 +202,8 @@ testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_3))(
     const scans = [first.json("probe", rolledBack.name, "--scan"), old.json("probe", last.name, "--scan")];
     expect(await Promise.all(scans)).toMatchObject([{ result: "passed" }, { result: "passed" }]);
 
-    // A scan probe has no session identifier, and the first 10 bits of its payload ask for a scan.
-    const isRequest = `ip saddr { ${first.address}, ${last.address} } udp dport ${PORT} @th,272,16 0 @th,64,16 > 63`;
-    const rules = `add table ip seen; add chain ip seen in { type filter hook input priority 0; }; add rule ip seen in ${isRequest} counter`;
-    for (const { space } of hosts) await space.exec("nft", rules);
-    const isAsked = async ({ space }: Host) => !(await space.exec("nft", "list table ip seen")).includes("packets 0 ");
     await faults.drop([[last], [first, rolledBack, old]], faults.roundTripLoss(15));
     for (const host of [first, old]) await expectFindings(host, [{ kind: "loss", scope: "host", nodes: [last.name] }]);
-    const [toFirst, toRolledBack, toOld, toLast] = await Promise.all(hosts.map(isAsked));
-    expect({ toNew: toFirst === true || toLast, toRolledBack, toOld }).toEqual({
-      toNew: true,
-      toRolledBack: false,
-      toOld: false,
-    });
   },
   TEST_TIMEOUT_MS,
 );

@@ -1,5 +1,5 @@
 /**
- * Takes the ranks of --nomad-policies through a leader of release 0.5, outages and their removal, on real agents. The
+ * Takes the ranks of --nomad-policies through a leader of the last release, outages and their removal, on real agents. The
  * tests continue from one another.
  */
 import { execFileSync } from "node:child_process";
@@ -15,7 +15,7 @@ import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
 import { printedCommands } from "../harness/how-to-pages.js";
 import { allocationsOf, runJobFile, runningOn, shownRanks, waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, RELEASE_0_5 } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE } from "../harness/released.js";
 
 const TIMEOUT_MS = 600_000;
 const WAIT = { timeoutMs: 120_000, everyMs: 1_000 };
@@ -49,7 +49,7 @@ async function handOverTo(index: number): Promise<void> {
 }
 
 beforeAll(async () => {
-  released = await builtRelease(folder, RELEASE_0_5);
+  released = await builtRelease(folder, LAST_RELEASE);
   for (const index of [0, 1]) configure(index, [COST, "low-price", FREE_ONLY]);
   cluster = await startTestCluster({
     nodes: 2,
@@ -87,13 +87,12 @@ describe("--nomad-policies", () => {
   );
 
   test(
-    "a leader of release 0.5 takes over and hands back, and neither ranks nor jobs change",
+    "a leader of the last release takes over and hands back, and neither ranks nor jobs change",
     async () => {
-      configure(1, []);
       sidecar(1).project = released;
       await sidecar(1).restart();
       await handOverTo(1);
-      expect((await hypercore("policy", "render", COST)).stderr).toContain("are not being written");
+      await waitForMetric(1, `ranks_current{policy="${COST}"} 1`);
       runJobFile(cluster, "api", 1, rankBlocks(COST));
       expect(await runningOn(cluster, "api", 1)).toEqual(["node-2"]);
 

@@ -1,6 +1,6 @@
 /**
  * Passes the name host-3 from machine to machine, on a Consul with ACLs and the shipped policies. host-1 reads with the
- * current code and records the incidents. host-2 runs release 0.10 until the first succession.
+ * current code and records the incidents. host-2 runs the last release until the first succession.
  */
 import { randomUUID } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -21,7 +21,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import type { ListedState } from "../harness/observe.js";
 import { clusterPin, pinWithTerms } from "../harness/pins.js";
 import { verifiedState } from "../harness/records.js";
-import { builtRelease, RELEASE_0_10, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { statement } from "../harness/usage.js";
 
 const WAIT = { timeoutMs: 180_000, everyMs: 1_000 };
@@ -31,7 +31,7 @@ const OF_ONE_NODE = randomUUID();
 const PIN = pinKey("dc1", "host-3");
 const REUSE = "--allow-name-reuse";
 
-const labTest = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_10));
+const labTest = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE));
 const test = (title: string, run: () => Promise<void>) => labTest(title, run, 600_000);
 let lab: Lab;
 let reader: Host;
@@ -116,7 +116,7 @@ async function asOperator(...args: string[]): Promise<void> {
 
 beforeAll(async () => {
   const folder = testRunFolder();
-  released = await builtRelease(folder, RELEASE_0_10);
+  released = await builtRelease(folder, LAST_RELEASE);
   operatorKeyFile = join(folder.path, "operator.pem");
   const created = await runCli(["trust", "allow", "--new-key", "--key-file", operatorKeyFile, "--json"]);
   const { operatorKey } = JSON.parse(created.stdout) as { operatorKey: string };
@@ -142,7 +142,7 @@ beforeAll(async () => {
 }, 900_000);
 afterAll(() => lab?.end(), 60_000);
 
-test("a node of release 0.10 gets terms with the setting, and that release still reads its pin", async () => {
+test("an updated node gets terms with the setting, and the last release reads its pin", async () => {
   for (const host of [reader, other]) await untilListed(host, "pinned", ownKey());
   await untilBilled();
   expect(pinAt(reader)).not.toHaveProperty("terms");
@@ -154,16 +154,9 @@ test("a node of release 0.10 gets terms with the setting, and that release still
   expect(await other.json("cluster", "metrics", "--consul")).toMatchObject(pinned);
 });
 
-test("after a leave, the successor is trusted, and by release 0.10 once that has the key from the operator", async () => {
-  const formerKey = ownKey();
+test("after a leave, both releases trust the successor", async () => {
   await replaceMachine("leave");
-  await untilBound(reader);
-  await untilListed(other, "pin-conflict", formerKey);
-  await other.run("trust", "pin", reused.name, ownKey(), "--replace", `--state-dir=${other.sidecar.stateFolder}`);
-  await untilListed(other, "pinned", ownKey());
-  await untilBilled();
-  const { statements } = await bill(other, "--consul");
-  expect(new Set(statements.map(({ publicKey }) => publicKey))).toEqual(new Set([ownKey()]));
+  await untilBound(reader, other);
 });
 
 test("each release starts with the other's state directory", async () => {

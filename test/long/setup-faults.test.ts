@@ -2,23 +2,17 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { clockFindings } from "../../src/beacon/diagnosis/causes/clocks.js";
-import { groupHintOf } from "../../src/beacon/diagnosis/causes/closed-group.js";
-import type { Fault } from "../../src/beacon/diagnosis/summary/faults.js";
 import { statusLineOf } from "../../src/cli/faults/status-line.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import * as documents from "../../src/features/incidents/store/documents.js";
-import * as tracker from "../../src/features/incidents/tracker.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { drop, repair } from "../harness/lab-faults.js";
 import { pageOf } from "../harness/lab-outputs.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { builtRelease, LAST_RELEASE, RELEASE_0_6, whyNoRelease } from "../harness/released.js";
+import { builtRelease, LAST_RELEASE, whyNoRelease } from "../harness/released.js";
 import { Webhook } from "../harness/webhook.js";
-import { asStored, at, fault, WRITER } from "../unit/features/incidents/some-faults.js";
 
-const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(RELEASE_0_6) ?? whyNoRelease(LAST_RELEASE));
+const test = testUnless(whyNoLab ?? missing("nft") ?? whyNoRelease(LAST_RELEASE));
 const TEST_TIMEOUT_MS = 840_000;
 const WITHIN = { timeoutMs: 200_000, everyMs: 3_000 };
 const HOLD_CONNECTIONS = `for (let i = 0; i < 70; i++) (function hold() {
@@ -29,32 +23,6 @@ const HOLD_CONNECTIONS = `for (let i = 0; i < 70; i++) (function hold() {
 let folder: RunFolder | undefined;
 let lastRelease: Promise<string> | undefined;
 afterAll(() => folder?.remove());
-
-test(
-  "hand-over: release 0.6 reads, continues and ends the open incidents of a clock and a closed group",
-  async () => {
-    const project = await builtRelease((folder ??= testRunFolder()), RELEASE_0_6);
-    const load = (file: string) => import(join(project, "dist/features/incidents", file));
-    const old = { ...(await load("store/documents.js")), ...(await load("tracker.js")) } as typeof documents &
-      typeof tracker;
-    const rest = { ended: [], actions: [], isMeasured: () => true, isBeingLocated: () => false };
-    const seeing = (...present: Fault[]) => ({ present, previous: present, ...rest });
-    const group = fault([], 0, { kind: "no-answer", scope: "cluster", hint: groupHintOf(new Set("abcd")) });
-    const told = { status: "firing", sent: 1, due: [] } as const;
-    for (const finding of [...clockFindings(new Map([["c", -420_000]]), ["a", "b", "c"]), group.finding]) {
-      const open = asStored({ told, ...tracker.trackIncidents([], seeing({ finding }), at(10))[0]! });
-      const key = documents.incidentKey(WRITER.datacenter, open);
-      const read = old.verifyIncident(key, Buffer.from(documents.incidentDocument(open, WRITER, at(10))));
-      const { hint: _, ...plain } = finding;
-      const continued = old.trackIncidents([read!.record.incident], seeing({ finding: plain }), at(20));
-      expect(continued.map(({ id, untilMs }) => [id, untilMs])).toEqual([[open.id, undefined]]);
-      const [ended] = old.trackIncidents(continued, seeing(), at(30));
-      const back = documents.verifyIncident(key, Buffer.from(old.incidentDocument(ended!, WRITER, at(30))));
-      expect(back?.record.incident).toMatchObject({ id: open.id, untilMs: at(30), told });
-    }
-  },
-  TEST_TIMEOUT_MS,
-);
 
 describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
   let lab: Lab;
