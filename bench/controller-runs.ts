@@ -69,7 +69,7 @@ await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
 });
 
 function blocksText(hasGuard: boolean, hasSpread: boolean): string {
-  return `${hasGuard ? "today's" : "0.12's"} ${hasSpread ? "spread" : "plain blocks"}`;
+  return hasSpread ? "the spread" : `plain blocks${hasGuard ? "" : " without the guard"}`;
 }
 
 function shareRow<T>(figure: string, items: readonly T[], matches: (item: T) => boolean | undefined) {

@@ -11,10 +11,9 @@ import { countsZeroAffinity, RealScheduler, tallyText } from "./scheduler-model/
 
 const KINDS = [
   { heading: "Nomad alone", blocks: { isRanked: false } },
-  { heading: "0.12", blocks: { isRanked: true } },
-  { heading: "today", blocks: { isRanked: true, hasGuard: true } },
-  { heading: "0.12 --spread", blocks: { isRanked: true, hasSpread: true } },
-  { heading: "today --spread", blocks: { isRanked: true, hasSpread: true, hasGuard: true } },
+  { heading: "without the guard", blocks: { isRanked: true } },
+  { heading: "--no-spread", blocks: { isRanked: true, hasGuard: true } },
+  { heading: "--spread", blocks: { isRanked: true, hasSpread: true, hasGuard: true } },
 ] as const;
 
 function modelOf(config: SchedulerConfig, clients: readonly LoadedClient[], random: Random): Placer {

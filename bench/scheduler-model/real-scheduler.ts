@@ -10,7 +10,6 @@ import {
   Scheduler,
   type SchedulerConfig,
 } from "../../test/harness/generated-clusters/scheduler.js";
-import { evenSideSpread } from "../../test/harness/released-blocks.js";
 import { seededRandom } from "../../test/harness/seeded-random.js";
 import { CLIENT_SIZE, groupOf, type MockedServer } from "../rank-hits/mock-clients.js";
 
@@ -124,6 +123,6 @@ function isGuarded({ hasGuard, hasSpread = false }: Job, rank: number | undefine
 
 function blocksOf({ isRanked, hasSpread = false, hasGuard }: Job) {
   if (!isRanked) return {};
-  const { affinities, spreads } = rankBlocksJson(POLICY, { spread: hasSpread && hasGuard === true });
-  return { Affinities: affinities, Spreads: hasGuard ? spreads : hasSpread ? [evenSideSpread(POLICY)] : [] };
+  const { affinities, spreads } = rankBlocksJson(POLICY, { spread: hasSpread });
+  return { Affinities: affinities, Spreads: hasGuard ? spreads : [] };
 }

@@ -233,6 +233,7 @@ export class EligibilityModel {
       pause: this.pause,
       ranks,
       scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
+      valuesOf: (id) => (attribute) => this.clients.get(id)?.properties.get(attribute),
       targetOf: () => this.target,
       areWritesBehind: () => this.areWritesBehind,
       delays: { usualMs: followAfterMs ?? 300_000, afterFailoverMs: 60_000, awaitsRest: followAfterMs === undefined },

@@ -68,26 +68,20 @@ async function spreadGroupsOf(generate: (seed: number) => Scenario, runs: number
 }
 
 test(
-  "two controllers: on full clients, at most a tenth of the groups with today's spread are given up",
+  "two controllers: on full clients, at most a tenth of the groups with the spread are given up",
   async () => {
-    const groups = (await spreadGroupsOf(generateFull, 40)).filter(({ hasGuard }) => hasGuard);
+    const groups = await spreadGroupsOf(generateFull, 40);
     expect(groups.filter(({ hasGivenUp }) => hasGivenUp).length / groups.length).toBeLessThanOrEqual(0.1);
   },
   SERIES_TIMEOUT_MS,
 );
 
 test(
-  "two controllers: beside a full near zone, only the released spread crowds a client more than Nomad alone",
+  "two controllers: beside a full near zone, the spread crowds a client hardly more than Nomad alone",
   async () => {
-    const all = await spreadGroupsOf(generateFullNearZone, 30);
-    const excessShare = (hasGuard: boolean) => {
-      const groups = all.filter((one) => one.hasGuard === hasGuard);
-      return (
-        sum(groups.map(({ busiest, busiestAlone }) => busiest - busiestAlone)) / sum(groups.map(({ count }) => count))
-      );
-    };
-    expect(excessShare(true)).toBeLessThanOrEqual(0.1);
-    expect(excessShare(false)).toBeGreaterThan(0.2);
+    const groups = await spreadGroupsOf(generateFullNearZone, 30);
+    const excess = sum(groups.map(({ busiest, busiestAlone }) => busiest - busiestAlone));
+    expect(excess / sum(groups.map(({ count }) => count))).toBeLessThanOrEqual(0.1);
   },
   SERIES_TIMEOUT_MS,
 );

@@ -41,12 +41,13 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const leads = () => (election.isLeading ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
   const metrics = createSteeringMetrics(runtime.metrics.registry);
+  const metadata = new ClientMetadata({ nomad, clock });
   const ranks = new RankKeeper({
     names: settings.rankedPolicies,
     policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
     clusterPolicy,
     failingClients: new FailingClients({ nomad: { ...nomad.userJobs, ...nomad.steering }, clock }),
-    metadata: new ClientMetadata({ nomad, clock }),
+    metadata,
     consul,
     nomad,
     userJobs: nomad.userJobs,
@@ -72,6 +73,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     pause,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
+    valuesOf: (id) => metadata.valuesOf(id),
     targetOf: (policy) => ranks.targetOf(policy),
     areWritesBehind: () => ranks.areWritesBehind(),
     delays: settings.followDelays,

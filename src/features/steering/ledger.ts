@@ -4,9 +4,20 @@
  * finish or undo the action. Times are Unix milliseconds.
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
-import { arrayOrEmpty, checked, count, mapped, object, optional, string, text } from "../../base/json/json-fields.js";
+import {
+  arrayOrEmpty,
+  checked,
+  count,
+  lenient,
+  mapped,
+  object,
+  optional,
+  string,
+  text,
+} from "../../base/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
+import { GOALS } from "./follow/goals.js";
 
 const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
@@ -41,6 +52,9 @@ export const servedFields = {
   instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
 };
 
+/** What a move of the follower is for. A leader of release 0.13 drops it, and a later one might have other goals. */
+const goal = lenient(stringEnum(GOALS));
+
 /** Describes an allocation that is being moved off its node. */
 export type StoredMove = RecordOf<typeof moveFields>;
 const moveFields = {
@@ -56,15 +70,16 @@ const moveFields = {
   endedAtMs: optional(count),
   /** True while the allocation's end is long overdue. A leader of release 0.13 drops the flag. */
   isLingering: optional(flag),
-  /** If the allocation leaves because of its node's rank, this sentence says so. */
+  /** A sentence that says why the follower moves the allocation. An evacuation has none. */
   rankReason: optional(string),
+  goal,
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
   isSingle: optional(flag),
-  /** The node's network was bad. A leader of release 0.8 drops this flag and the next one. */
+  /** The node's network was bad. */
   isOffFaultyNode: optional(flag),
   /** A replacement has failed, and the leader has paused its moves for that. */
   hasFailed: optional(flag),
-  /** Absent if it could not be read, or if a leader of release 0.10 has dropped it. Any healthy replacement then suffices. */
+  /** Absent if it could not be read. Any healthy replacement then suffices. */
   served: optional(object(servedFields)),
 };
 
@@ -88,27 +103,26 @@ const attemptFields = {
   allocationName: text,
   /** The rank of the node that the allocation left. */
   rank: count,
-  /** A leader of release 0.6 drops this part. */
   streak: optional(
     object({
       atMs: count,
       rulesHash: text,
       /** The ID of one of the better clients. */
       target: text,
-      /** The ID that the policy's service had (ranks/target-moves.ts). A leader of release 0.7 drops it. */
+      /** The ID that the policy's service had (ranks/target-moves.ts). */
       serviceId: optional(text),
       /** Before the move, this many allocations of the group had `rank` or a worse one. */
       worseCopies: count,
-      /** The most better clients at any move, up to the group's count. A leader of release 0.9 drops it. */
+      /** The most better clients at any move, up to the group's count. */
       betterClients: optional(count),
       /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
       moves: count,
       misses: count,
-      /** A replacement has failed. A leader of release 0.8 drops the flag. */
+      /** A replacement has failed. */
       hasFailed: optional(flag),
-      /** The move was to the far side, which counts as the better one here. A leader of release 0.11 drops the flag. */
+      /** The goal was the far side, which counts as the better one here. */
       isOutward: optional(flag),
-      /** The IDs of the poor client that the allocation left, and of the poor one that Nomad chose. Release 0.12 drops them. */
+      /** The IDs of the poor client that the allocation left, and of the poor one that Nomad chose. */
       missedOn: optional(arrayOrEmpty(text)),
     }),
   ),
@@ -124,7 +138,7 @@ const actionFields = {
   /** A sentence that tells the operator why the action was taken. */
   reason: string,
   isDryRun: flag,
-  /** The allocation that was moved. A leader of release 0.10 drops the field. */
+  /** The allocation that was moved. */
   allocationId: optional(text),
 };
 
@@ -140,13 +154,13 @@ const dryRunFields = {
   waiting: arrayOrEmpty(text),
 };
 
-/** Holds the state of the jobs that follow their ranks. A leader of release 0.5 drops it when it writes the ledger. */
+/** Holds the state of the jobs that follow their ranks. */
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
   attempts: arrayOrEmpty(object(attemptFields)),
-  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. Release 0.8 stores no code. */
-  stays: arrayOrEmpty(object({ allocationId: text, code: optional(text), reason: string })),
-  /** A list of its own, so that dry runs cannot push the actions out. A leader of release 0.12 drops it. */
+  /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
+  stays: arrayOrEmpty(object({ allocationId: text, goal, code: optional(text), reason: string })),
+  /** A list of its own, so that dry runs cannot push the actions out. */
   dryRuns: optional(arrayOrEmpty(object(dryRunFields))),
 };
 
@@ -160,9 +174,9 @@ export interface Ledger {
   notes: readonly LedgerEntry[];
   /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
   move?: AllocationMove | undefined;
-  /** The moves that only wait for a healthy replacement. A leader of release 0.7 drops the list. */
+  /** The moves that only wait for a healthy replacement. */
   replacing?: readonly AllocationMove[] | undefined;
-  /** The leader last noticed a failed replacement at this time, in this job. A leader of release 0.8 drops the field. */
+  /** The leader last noticed a failed replacement at this time, in this job. */
   lastFailure?: { atMs: number; jobId: string } | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];

@@ -76,7 +76,7 @@ export function generateFullNearZone(seed: number): Scenario {
     loads,
     zones: { count: 3, areClose: random() < 0.7 },
     groups: thatFit(
-      [{ ...group, job, count: pick([6, 8, 12], random), hasSpread: true, startsGathered: false }],
+      [{ ...group, job, count: pick([6, 8, 12], random), hasSpread: true, hasGuard: true, startsGathered: false }],
       loads,
     ),
     failovers: [],

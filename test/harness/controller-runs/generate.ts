@@ -29,7 +29,7 @@ export interface GroupSpec {
   /** The value of ibrl_min_healthy. */
   minHealthy: number | undefined;
   hasDistinctHosts: boolean;
-  /** True for today's blocks, and false for those of release 0.12. */
+  /** False if the user has left the guard out of the blocks without the spread. */
   hasGuard?: boolean;
   /** True if the blocks are those of `policy render --spread`. */
   hasSpread?: boolean;

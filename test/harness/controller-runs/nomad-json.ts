@@ -1,6 +1,5 @@
 /** Writes the model's clients, jobs and allocations as the documents of Nomad's HTTP API. */
-import { rankAffinities, rankBlocksJson } from "../../../src/features/steering/ranks/blocks.js";
-import { evenSideSpread } from "../released-blocks.js";
+import { rankBlocksJson } from "../../../src/features/steering/ranks/blocks.js";
 import { NOW_MS } from "../records.js";
 import { type Allocation, MIGRATE } from "./allocation.js";
 import type { GroupSpec, JobSpec } from "./generate.js";
@@ -111,11 +110,7 @@ function otherTasksOf({ hasOtherTasks, hasProxy, serviceIn }: GroupSpec) {
 
 function blocksJson({ hasGuard, hasSpread = false }: GroupSpec) {
   const { affinities, spreads } = rankBlocksJson(POLICY, { spread: hasSpread });
-  if (hasGuard) return { Affinities: affinities, Spreads: spreads };
-  return {
-    Affinities: rankAffinities(POLICY),
-    Spreads: hasSpread ? [{ ...evenSideSpread(POLICY), SpreadTarget: null }] : null,
-  };
+  return { Affinities: affinities, Spreads: hasGuard ? spreads : null };
 }
 
 function groupJson({ spec, count }: ModelGroup) {

@@ -9,6 +9,7 @@ export function generateZones(seed: number): Scenario {
   const withSpread = (group: GroupSpec): GroupSpec => ({
     ...group,
     hasSpread: true,
+    hasGuard: true,
     startsGathered: random() < 0.6,
     count: group.hasDistinctHosts ? group.count : group.count * pick([1, 1, 2], random),
   });

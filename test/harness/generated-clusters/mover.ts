@@ -59,6 +59,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
       pause,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
+      valuesOf: () => () => undefined,
       targetOf: (policy) => keeper.targetOf(policy),
       areWritesBehind: () => keeper.areWritesBehind(),
       delays: DELAYS,

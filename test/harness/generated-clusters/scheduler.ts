@@ -31,7 +31,7 @@ export interface Job {
   isRanked: boolean;
   /** True if the blocks are those of `--spread`. */
   hasSpread?: boolean | undefined;
-  /** True for today's blocks. Those of release 0.12 lack the guard, and their `--spread` only adds an even spread. */
+  /** False if the user has left the guard out of the blocks without the spread. */
   hasGuard?: boolean | undefined;
   /** The client of the running allocation that this placement replaces. */
   leaves?: number | undefined;
@@ -131,10 +131,7 @@ export class Scheduler {
       const affinity = affinityScore(affinities, this.#rankOf(job, client));
       if (affinity !== 0 || this.config.countsZeroAffinity) parts.push(affinity);
     }
-    const boost =
-      job.hasSpread && !job.hasGuard
-        ? this.#evenSpreadBoost(job, client)
-        : sumOf(spreads, (spread) => this.#targetBoost(job, client, spread));
+    const boost = sumOf(spreads, (spread) => this.#targetBoost(job, client, spread));
     if (boost !== 0) parts.push(boost);
     return parts.reduce((sum, part) => sum + part) / parts.length;
   }
@@ -163,19 +160,6 @@ export class Scheduler {
     return boost;
   }
 
-  /** An even spread ignores its weight, and has no limit of 1. */
-  #evenSpreadBoost(job: Job, client: number): number {
-    const sideOf = (one = -1) => this.clients[one]?.side;
-    if (sideOf(client) === undefined) return -1;
-    const used = this.nodesOf(job).flatMap((one) => sideOf(one) ?? []);
-    // The side of a stopped allocation stays in Nomad's tally, with a count of 0.
-    if (used.length === 0) return sideOf(job.leaves) === undefined ? 0 : -1;
-    const own = used.filter((side) => side === sideOf(client)).length;
-    const other = used.length - own;
-    if (own === 0) return 1;
-    return other === 0 || other === own ? -1 : (other - own) / Math.min(own, other);
-  }
-
   readonly #bestOfSample: Choice = (job, feasible) => {
     const allowed = this.clients.filter((client, i) => isAllowed(client, i, job)).length;
     const limit = job.isRanked ? SAMPLE_WITH_AFFINITIES : Math.max(2, Math.ceil(Math.log2(allowed)));
@@ -191,10 +175,9 @@ export class Scheduler {
   };
 }
 
-/** Leaves out the even spread of release 0.12. */
 function blocksOf({ isRanked, hasSpread, hasGuard }: Job): { affinities: Affinity[]; spreads: Spread[] } {
-  if (!isRanked || !hasGuard) return { affinities: PLAIN_BLOCKS.affinities, spreads: [] };
-  return hasSpread ? SPREAD_BLOCKS : PLAIN_BLOCKS;
+  if (isRanked && hasSpread) return SPREAD_BLOCKS;
+  return isRanked && hasGuard ? PLAIN_BLOCKS : { affinities: PLAIN_BLOCKS.affinities, spreads: [] };
 }
 
 /** A client without a rank matches only `!=`. */

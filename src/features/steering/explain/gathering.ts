@@ -89,12 +89,17 @@ export function crowdingNote(ranking: GroupRanking, context: GatheringContext): 
   );
 }
 
+/** Includes a spread over the sides that differs from the rendered one. */
+export function spreadsOverSides({ group, policy }: GroupRanking): boolean {
+  return group.hasSideSpread === true || group.ownRules.includes(`spread on ${sideAttribute(policy)}`);
+}
+
 /** Returns the side of the group's good clients if they are all on one, unless an outage might explain that. */
-export function onlySide({ group }: GroupRanking, context: GatheringContext): Side | undefined {
+export function onlySide(ranking: GroupRanking, context: GatheringContext): Side | undefined {
   const { allowed, sites } = context;
   const good = allowed.filter(({ rank }) => isGood(rank));
   const [side, otherSide] = new Set(good.map(sideOf));
-  if (!group.hasSideSpread || (group.count ?? 0) < 2 || otherSide !== undefined) return undefined;
+  if (!spreadsOverSides(ranking) || (ranking.group.count ?? 0) < 2 || otherSide !== undefined) return undefined;
   const goodZones = new Set(good.map((client) => zoneOf(client, context)));
   const hasFaultyZone = allowed.some((client) => client.rank === RANK.poor && !goodZones.has(zoneOf(client, context)));
   return sites?.hasLostZone || hasFaultyZone ? undefined : side;
@@ -147,7 +152,7 @@ function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
       ? "First replace the job's affinity and spread blocks, which come from different versions " +
           `or options of \`policy render\`. ${move}`
       : move;
-  if (ranking.group.ownRules.includes(`spread on ${sideAttribute(ranking.policy)}`)) return stopAdvice(ranking);
+  if (spreadsOverSides(ranking)) return stopAdvice(ranking);
   const render = renderCommand(ranking, { spread: true }, context);
   return (
     "To use other zones too, replace the policy's affinity and spread blocks in the job file with the " +

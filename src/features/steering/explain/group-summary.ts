@@ -46,8 +46,7 @@ export function outdatedBlocksAdvice(groups: readonly { label: string; group: Gr
   const reason =
     "Warning: The job's affinity and spread blocks from `policy render` are outdated, " +
     "or mix different outputs of that command. When a zone is full, Nomad can then pile allocations onto one " +
-    "client, or use a faulty one. If the cluster still runs release 0.12 or older, update it first with `hypercore install`. " +
-    "Then replace all of these blocks, in the job and in its groups, " +
+    "client, or use a faulty one. Replace all of these blocks, in the job and in its groups, " +
     `with the output of ${commands.join(" or ")}.`;
   return outdated.length === 0 ? [] : [{ labels: labelsOf(outdated), reason }];
 }

@@ -21,7 +21,15 @@ import type { Sites } from "../sites/site-latencies.js";
 import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, fixLines, renderCommand } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
-import { balanceOf, crowdingNote, gatheringNote, idleSpreadNote, onlySide, remoteWarning } from "./gathering.js";
+import {
+  balanceOf,
+  crowdingNote,
+  gatheringNote,
+  idleSpreadNote,
+  onlySide,
+  remoteWarning,
+  spreadsOverSides,
+} from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedJob } from "./ranked-job.js";
 
@@ -54,7 +62,7 @@ export interface GroupExplanation extends GroupFollowing {
   gatheringNote: string | null;
   /** Present if one client runs half of the group, while an equally good one runs none. It includes the fix. */
   crowdingNote: string | null;
-  /** The blocks of `policy render` that the group has. It is null without any, or if a sidecar of 0.12 read the job. */
+  /** The blocks of `policy render` that the group has. It is null without any. */
   blocks: RenderedBlocks | null;
   /** The command that prints today's blocks, if the group has outdated or mixed ones. */
   renderCommand: string | null;
@@ -64,7 +72,7 @@ export interface GroupExplanation extends GroupFollowing {
   movingFrom: string | undefined;
   /** True if the group may run in several Nomad datacenters, but does not follow the ranks from one to another. */
   staysInDatacenter: boolean;
-  /** The group's `count`. It is null unless the job is a running service, or if a sidecar of 0.8 read the job. */
+  /** The group's `count`. It is null unless the job is a running service. */
   count: number | null;
   /** Each line names a missing or an unhealthy allocation. */
   problems: readonly string[];
@@ -129,7 +137,6 @@ interface Comparison {
 }
 
 const MAX_BETTER_NODES = 5;
-const OUTDATED_BLOCKS = new Set<RenderedBlocks | null>(["released-plain", "released-spread", "mixed"]);
 /** With these reasons, the leader has stopped trying to move an allocation. */
 const GIVEN_UP = new Set<string | undefined>(["too-many-misses", "no-lasting-gain"] satisfies StayReason["code"][]);
 
@@ -171,10 +178,10 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const outlook = moveOutlook(allowed, ranking, readsConsul);
   const followsAnywhere = following.follows && !outlook.staysInDatacenter && !ranking.isByDatacenter;
   const gathering = { ...inputs, allowed, names, followsAnywhere };
-  const spread = group.hasSideSpread === true && onlySide(ranking, gathering) === undefined;
+  const spread = spreadsOverSides(ranking) && onlySide(ranking, gathering) === undefined;
   const { blocks = null } = group;
   // Another warning has the commands for a group with several policies.
-  const isOutdated = OUTDATED_BLOCKS.has(blocks) && group.policies.length === 1;
+  const isOutdated = blocks === "mixed" && group.policies.length === 1;
   return {
     group: group.name,
     policy: policy || null,
@@ -265,11 +272,8 @@ function explainAllocation(
   };
 }
 
-/** Only the spread of release 0.12 tells far clients apart, and so lets the leader move an allocation to a better one. */
-function isWantedFar(own: ClientRank, { allowed, ranking, balance }: Comparison): boolean {
-  if (own.isFar !== true || (balance !== "even" && balance !== "near")) return false;
-  const isBetterFar = ({ isFar, rank }: ClientRank) => isFar === true && isClearlyWorse(own.rank, rank);
-  return ranking.group.blocks !== "released-spread" || !alternativesTo(own, allowed, ranking).some(isBetterFar);
+function isWantedFar(own: ClientRank, { balance }: Comparison): boolean {
+  return own.isFar === true && (balance === "even" || balance === "near");
 }
 
 /** If the ranks do not fit the group, only its best nodes are named. */

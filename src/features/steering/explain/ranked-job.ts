@@ -16,7 +16,7 @@ import {
 import { flag, type RecordOf } from "../../../base/fields.js";
 import { parseObject } from "../../../base/json/read-json.js";
 import type { RenderedBlocks } from "../follow/sides.js";
-import { type Rank, rankAttribute, sideAttribute } from "../ranks/rank.js";
+import type { Rank } from "../ranks/rank.js";
 
 /** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -97,18 +97,5 @@ const jobFields = {
 
 /** Throws RecordError if the value is not the JSON of a RankedJob. */
 export function parseRankedJob(value: Uint8Array): RankedJob {
-  const job = object(jobFields).read(parseObject(value));
-  return { ...job, groups: job.groups.map(withRenderedSpreads) };
-}
-
-/** A sidecar of release 0.12 takes the spreads that `policy render` prints today for the job's own rules. */
-function withRenderedSpreads(group: RankedGroup): RankedGroup {
-  if (group.blocks !== undefined || group.hasSideSpread === undefined) return group;
-  const spreadsOn = (attributeOf: (policy: string) => string) =>
-    group.ownRules.filter((rule) => group.policies.some((policy) => rule === `spread on ${attributeOf(policy)}`));
-  const guards = spreadsOn(rankAttribute);
-  if (guards.length === 0) return group;
-  const sides = spreadsOn(sideAttribute);
-  const ownRules = group.ownRules.filter((rule) => !guards.includes(rule) && !sides.includes(rule));
-  return { ...group, ownRules, hasSideSpread: group.hasSideSpread || sides.length > 0 };
+  return object(jobFields).read(parseObject(value));
 }

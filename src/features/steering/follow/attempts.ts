@@ -11,18 +11,20 @@ import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
-import { RANK, type RankedClient, type Side } from "../ranks/rank.js";
+import { RANK, type RankedClient, type RankScope, type Side, SIDES } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
+import type { Candidate } from "./candidates.js";
 import { countReachable, isSingle, policiesOf, type RankedAllocation, reachableClients } from "./follow-rules.js";
-import { isGuarded, renderedBlocksOf } from "./sides.js";
+import type { JobLayout } from "./own-rules.js";
+import { hasSideSpread, isGuarded } from "./sides.js";
 
-export interface FollowedJob {
+export interface FollowedJob extends JobLayout {
   job: MovableJob;
   /** The list includes the allocations that have ended. */
   all: readonly GroupAllocation[];
-  live: readonly GroupAllocation[];
   allRanked: readonly RankedAllocation[];
   clients: readonly RankedClient[];
+  scopeOf: (policy: string) => RankScope;
   /** Returns undefined while the policy or its target cannot be read. */
   targetOf: (policy: string) => TargetState | undefined;
   nowMs: number;
@@ -31,7 +33,7 @@ export interface FollowedJob {
 type Streak = NonNullable<FollowAttempt["streak"]>;
 
 /** What an allocation of the group was stopped for: a side, or else a better rank than `rank`. */
-interface Goal {
+interface Aim {
   group: string;
   policy: string;
   rank: number;
@@ -47,23 +49,27 @@ const LASTING_AFTER_MS = 1_800_000;
 const RETRY_ON_POOR_NODE_AFTER_MS = 3_600_000;
 
 /** Returns the attempts of the allocation's group in the direction in which it would move. */
-function attemptsLike({ allocation, isOutward }: RankedAllocation, attempts: readonly FollowAttempt[]) {
-  return attempts.filter(({ group, streak }) => group === allocation.group && !streak?.isOutward === !isOutward);
+function attemptsLike({ allocation, goal }: Candidate, attempts: readonly FollowAttempt[]) {
+  return attempts.filter((one) => one.group === allocation.group && isToFarSide(one) === (goal === "far"));
 }
 
-export function lastAttempt(ranked: RankedAllocation, attempts: readonly FollowAttempt[]): FollowAttempt | undefined {
+function isToFarSide({ streak }: FollowAttempt): boolean {
+  return streak?.isOutward === true;
+}
+
+export function lastAttempt(ranked: Candidate, attempts: readonly FollowAttempt[]): FollowAttempt | undefined {
   return attemptsLike(ranked, attempts).find(({ allocationName }) => allocationName === ranked.allocation.name);
 }
 
 /** Records a move, which counts as a miss until its gain shows. `last` is the previous attempt of the same allocation. */
 export function newAttempt(
-  { allocation, group, policy, rank, isOutward }: RankedAllocation,
+  { allocation, group, policy, rank, goal }: Candidate,
   target: string,
   followed: FollowedJob,
   last: FollowAttempt | undefined,
 ): FollowAttempt {
   const { namespace, jobId, version } = followed.job;
-  const goal = { group: allocation.group, policy, rank, side: wantedSide(group, rank, isOutward) };
+  const aim = { group: allocation.group, policy, rank, side: SIDES.find((side) => side === goal) };
   return {
     namespace,
     jobId,
@@ -76,9 +82,10 @@ export function newAttempt(
       atMs: followed.nowMs,
       rulesHash: group.rulesHash,
       target,
-      ...omitUndefined({ serviceId: followed.targetOf(policy)?.id, isOutward }),
-      worseCopies: countShortOf(goal, followed),
-      betterClients: Math.max(countBetterClients(goal, group.count, followed), last?.streak?.betterClients ?? 0),
+      ...omitUndefined({ serviceId: followed.targetOf(policy)?.id }),
+      ...(goal === "far" && { isOutward: true }),
+      worseCopies: countShortOf(aim, followed),
+      betterClients: Math.max(countBetterClients(aim, group.count, followed), last?.streak?.betterClients ?? 0),
       moves: (last?.streak?.moves ?? 0) + 1,
       misses: (last?.streak?.misses ?? 0) + 1,
     },
@@ -113,28 +120,28 @@ function reviewGain(
   const isNewVersion = attempt.jobVersion !== job.version;
   const ageMs = Math.abs(nowMs - streak.atMs);
   const isOld = ageMs >= (streak.missedOn ? RETRY_ON_POOR_NODE_AFTER_MS : LASTING_AFTER_MS);
-  const goal = {
+  const aim = {
     group: attempt.group,
     policy,
     rank: attempt.rank,
-    side: wantedSide(group, attempt.rank, streak.isOutward),
+    side: wantedSide(attempt, group),
   };
   const isComplete = live.filter((one) => one.group === attempt.group).length >= group.count;
   // The whole group is counted, because a deployment can exchange the nodes of its allocations. If another of them loses
   // its good client during the move, a gain therefore counts as a miss, which only delays the next move.
-  const hasGained = isComplete && countShortOf(goal, followed) < streak.worseCopies;
+  const hasGained = isComplete && countShortOf(aim, followed) < streak.worseCopies;
   const withMisses = (misses: number) => ({ ...attempt, streak: { ...streak, misses } });
 
   // Perhaps the job cannot run on the far side at all. A replacement that crashes there looks like a gain for a while.
-  if (streak.hasFailed && streak.isOutward)
+  if (streak.hasFailed && aim.side === "far")
     return isNewVersion || (isOld && hasGained) ? undefined : withMisses(streak.moves);
 
   if (streak.misses === 0 && isNewVersion) return undefined;
   const target = followed.clients.find(({ id }) => id === streak.target);
-  const hasShifted = isComplete && isTargetLost(goal, target);
+  const hasShifted = isComplete && isTargetLost(aim, target);
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
   const hasMoreChoice = () =>
-    isComplete && countBetterClients(goal, group.count, followed) > (streak.betterClients ?? Infinity);
+    isComplete && countBetterClients(aim, group.count, followed) > (streak.betterClients ?? Infinity);
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
   // A miss after a failed replacement does not show that the job's rules are against the move, so it is forgotten when the
   // client's mark for failed starts expires. A group of one keeps its count of moves, because each is an outage.
@@ -153,13 +160,13 @@ function poorClientsOfMiss(attempt: FollowAttempt, policy: string, { all, client
 }
 
 /** With the blocks of `--spread`, a group leaves a good rank only for the other side. */
-function wantedSide(group: MovableGroup, rank: number, isOutward: boolean | undefined): Side | undefined {
-  if (isOutward) return "far";
-  return rank < RANK.poor && renderedBlocksOf(group) === "spread" ? "near" : undefined;
+function wantedSide(attempt: FollowAttempt, group: MovableGroup): Side | undefined {
+  if (isToFarSide(attempt)) return "far";
+  return attempt.rank < RANK.poor && hasSideSpread(group) ? "near" : undefined;
 }
 
-/** Returns true if a move to the client would reach the goal. That is never so outside the policy's selectors. */
-function meets({ policy, rank, side }: Goal, { ranks, sides }: RankedClient): boolean {
+/** Returns true if a move to the client would reach the aim. That is never so outside the policy's selectors. */
+function meets({ policy, rank, side }: Aim, { ranks, sides }: RankedClient): boolean {
   return side ? sides?.get(policy) === side : (ranks.get(policy) ?? rank) < Math.min(rank, RANK.noData);
 }
 
@@ -167,21 +174,21 @@ function meets({ policy, rank, side }: Goal, { ranks, sides }: RankedClient): bo
  * Counts the allocations that are not on a better client. One with a borrowed rank counts as better, because a
  * replacement that lands there does not show that the job's rules are against the move.
  */
-function countShortOf(goal: Goal, { live, clients }: FollowedJob): number {
+function countShortOf(aim: Aim, { live, clients }: FollowedJob): number {
   const isBorrowed = ({ borrowedPolicies }: RankedClient) =>
-    goal.side !== "far" && borrowedPolicies?.includes(goal.policy);
-  const better = new Set(clients.filter((one) => meets(goal, one) || isBorrowed(one)).map(({ id }) => id));
-  return live.filter(({ group, clientId }) => group === goal.group && !better.has(clientId)).length;
+    aim.side !== "far" && borrowedPolicies?.includes(aim.policy);
+  const better = new Set(clients.filter((one) => meets(aim, one) || isBorrowed(one)).map(({ id }) => id));
+  return live.filter(({ group, clientId }) => group === aim.group && !better.has(clientId)).length;
 }
 
 /**
  * Counts the better clients, up to the group's size. Nomad avoids putting a group's allocations together, so up to that
  * number each further client makes a gain more likely.
  */
-function countBetterClients(goal: Goal, groupSize: number, followed: FollowedJob): number {
+function countBetterClients(aim: Aim, groupSize: number, followed: FollowedJob): number {
   const { job, clients, allRanked } = followed;
   const [ranked] = allRanked;
-  const better = clients.filter((one) => meets(goal, one));
+  const better = clients.filter((one) => meets(aim, one));
   return ranked ? Math.min(countReachable(ranked, job, better, { outsiders: new Set() }), groupSize) : 0;
 }
 
@@ -191,7 +198,7 @@ function hasServiceMoved({ serviceId }: Streak, now: TargetState | undefined): b
 }
 
 /** Returns true if the client for which the allocation was stopped is gone, or is no longer better. */
-function isTargetLost({ policy, rank, side }: Goal, target: RankedClient | undefined): boolean {
+function isTargetLost({ policy, rank, side }: Aim, target: RankedClient | undefined): boolean {
   if (target?.isSchedulable !== true) return true;
   const now = target.ranks.get(policy) ?? RANK.noData;
   if (side) return now >= RANK.poor || (target.sides?.get(policy) ?? side) !== side;
@@ -203,12 +210,12 @@ function isTargetLost({ policy, rank, side }: Goal, target: RankedClient | undef
  * whole group, so each miss doubles `waitMs` for all its allocations.
  */
 export function reasonNotToRepeat(
-  ranked: RankedAllocation,
+  ranked: Candidate,
   targets: readonly string[],
   followed: FollowedJob & { attempts: readonly FollowAttempt[] },
   waitMs: number,
 ): StayReason | undefined {
-  const { isOnFaultyNode, isOutward } = ranked;
+  const { isOnFaultyNode, goal } = ranked;
   const { attempts, nowMs } = followed;
   const limit = isOnFaultyNode ? MAX_TRIES_ON_FAULTY_NODE : MAX_TRIES;
   const counted = attemptsLike(ranked, attempts).filter(({ rank }) => !isOnFaultyNode || rank >= RANK.poor);
@@ -220,7 +227,7 @@ export function reasonNotToRepeat(
     return {
       code: "too-many-misses",
       moves: misses,
-      isAfterFailures: isOutward && missed.some((one) => one.hasFailed),
+      isAfterFailures: goal === "far" && missed.some((one) => one.hasFailed),
     };
   const moves = lastAttempt(ranked, attempts)?.streak?.moves ?? 0;
   if (moves >= limit) return { code: "no-lasting-gain", moves };

@@ -4,6 +4,7 @@
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import type { ClientValues } from "../../../policy/file/among.js";
 import { policyOfAttribute, RANK } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
 import { isRankBonus, ownSpreadsOf } from "./sides.js";
@@ -11,7 +12,7 @@ import { isRankBonus, ownSpreadsOf } from "./sides.js";
 export interface JobLayout {
   /** The live allocations of all groups. */
   live: readonly GroupAllocation[];
-  propertyOf: (clientId: string, attribute: string) => string | undefined;
+  valuesOf: (clientId: string) => ClientValues;
 }
 
 /** For each operator that is evaluated here, the map says whether it matches an equal value. */
@@ -53,8 +54,9 @@ export function canCancelRanks({ affinities }: MovableGroup): boolean {
  */
 export function createRuleCheck(
   { allocation, group, isOnFaultyNode }: RankedAllocation,
-  { live, propertyOf }: JobLayout,
+  { live, valuesOf }: JobLayout,
 ): (target: string) => string | undefined {
+  const propertyOf = (id: string, attribute: string) => valuesOf(id)(attribute);
   /** Returns a function that counts the other allocations with a client's value. Nomad avoids a client without one. */
   const counter = (attribute: string, countsAllGroups = false) => {
     const counts = new Map<string | undefined, number>([[undefined, Infinity]]);
@@ -81,7 +83,7 @@ export function createRuleCheck(
       .reduce((sum, { weight }) => sum + weight, 0);
   const loses = (id: string, blocks: MovableGroup["affinities"]) =>
     scoreAt(id, blocks) < scoreAt(allocation.clientId, blocks);
-  // The follower takes the ranks from each round, because a client's cached properties can show an old one.
+  // The measures judge the ranks, and rely only on confirmed ones.
   const judged = group.affinities.filter((one) => !isRankBonus(one));
   const affinities = judged.map((one) => ({
     name: nameOf("affinity", one),

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
@@ -14,29 +15,28 @@ import type { AllocationMove, DryRunRecord, FollowAttempt } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
 import { type FollowedJob, lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
-import { ClientCache } from "../client-cache.js";
+import { type Candidate, candidatesOf } from "./candidates.js";
 import {
-  betterClients,
   countReachable,
   followingAllocations,
   isSingle,
   mayHaveBetterClient,
   minHealthyOthers,
   type RankedAllocation,
-  targetsOf,
+  reachableClients,
 } from "./follow-rules.js";
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
 import { FarClients } from "./far-clients.js";
 import { FollowingJobs } from "./following-jobs.js";
+import { seeksBetterRank } from "./goals.js";
 import { JobClients } from "./job-clients.js";
-import { outwardAllocations, outwardTargets, reasonToAwaitClients } from "./outward-rules.js";
-import { createRuleCheck, ownRulesOf } from "./own-rules.js";
 import { Room } from "./room.js";
 import {
   awaitFarTargets,
   type FollowDelays,
   hasTurn,
   type PastMoves,
+  reasonToAwaitClients,
   reasonToAwaitRanks,
   reasonToAwaitReplacements,
   reasonToAwaitRest,
@@ -47,11 +47,12 @@ import {
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface RankFollowerDeps extends WaitsDeps, Omit<StopGuardDeps, "nomad" | "clock"> {
-  nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "client" | "planAllocations">;
+  nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
+  valuesOf: FollowedJob["valuesOf"];
   /** Returns true while the rate limit delays changes of rank. */
   areWritesBehind: () => boolean;
   delays: FollowDelays;
@@ -92,7 +93,6 @@ export class RankFollower implements MoveSearch {
   readonly #waits: Waits;
   readonly #farClients: FarClients;
   readonly #room: Room;
-  readonly #clients: ClientCache;
   readonly #jobClients = new JobClients();
   readonly #jobs: FollowingJobs;
 
@@ -105,7 +105,6 @@ export class RankFollower implements MoveSearch {
     this.#waits = new Waits(deps);
     this.#farClients = new FarClients(deps.clock);
     this.#room = new Room(deps);
-    this.#clients = new ClientCache(deps);
   }
 
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
@@ -161,7 +160,12 @@ export class RankFollower implements MoveSearch {
       .sort((a, b) => Number(isWellPlaced(a.reason)) - Number(isWellPlaced(b.reason)))
       .concat(this.#staysOf({ isDryRun: true }))
       .slice(0, MAX_STAYS)
-      .map(({ allocationId, reason }) => ({ allocationId, code: reason.code, reason: stayText(reason, nowMs) }));
+      .map(({ allocationId, goal, reason }) => ({
+        allocationId,
+        ...omitUndefined({ goal }),
+        code: reason.code,
+        reason: stayText(reason, nowMs),
+      }));
     const following = {
       attempts: search.attempts.slice(-MAX_ATTEMPTS),
       stays,
@@ -173,8 +177,8 @@ export class RankFollower implements MoveSearch {
 
   #staysOf({ isDryRun }: { isDryRun: boolean }): Stay[] {
     return this.#jobs.names.flatMap((name) => {
-      const waits = this.#waits.of(name).filter(({ ranked }) => ranked.group.isDryRun === isDryRun);
-      const ids = new Set(waits.map(({ ranked }) => ranked.allocation.id));
+      const waits = this.#waits.of(name).filter(({ candidate }) => candidate.group.isDryRun === isDryRun);
+      const ids = new Set(waits.map(({ candidate }) => candidate.allocation.id));
       return this.#waits.stays(name).filter(({ allocationId }) => ids.has(allocationId));
     });
   }
@@ -182,39 +186,33 @@ export class RankFollower implements MoveSearch {
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
     const { usable } = search;
-    const betterThan = (ranked: RankedAllocation) =>
-      betterClients(ranked, check.job, usable, this.deps.scopeOf(ranked.policy));
-    const worse = check.allRanked.filter((ranked) => betterThan(ranked).length > 0);
-    const undecided = this.#waits.of(name).filter(({ ranked }) => {
-      if (ranked.isOutward) return false;
-      const rankNow = search.clients.find(({ id }) => id === ranked.client.id)?.ranks.get(ranked.policy);
-      const isLive = check.live.some(({ id }) => id === ranked.allocation.id);
-      return isLive && mayHaveBetterClient(ranked, rankNow, check.job, usable, this.deps.scopeOf(ranked.policy));
+    const undecided = this.#waits.of(name).filter(({ candidate }) => {
+      if (!seeksBetterRank(candidate.goal)) return false;
+      const rankNow = search.clients.find(({ id }) => id === candidate.client.id)?.ranks.get(candidate.policy);
+      const isLive = check.live.some(({ id }) => id === candidate.allocation.id);
+      return isLive && mayHaveBetterClient(candidate, rankNow, check.job, usable, this.deps.scopeOf(candidate.policy));
     });
-    const waits = this.#waits.update(name, [...worse, ...outwardAllocations(check)], undecided);
-    const waiting = this.#waits.of(name).map(({ ranked }) => ranked);
+    const waits = this.#waits.update(name, candidatesOf(check, usable), undecided);
+    const waiting = this.#waits.of(name).map(({ candidate }) => candidate);
     search.dryRuns = search.dryRuns.map((one) =>
       jobKey(one) === jobKey(name) ? reviewRecord(one, check, waiting) : one,
     );
     for (const [index, wait] of waits.entries()) {
-      const { ranked } = wait;
-      const wanted = ranked.isOutward
-        ? outwardTargets(ranked, check, usable, this.deps.scopeOf(ranked.policy))
-        : targetsOf(ranked, betterThan(ranked), check.allRanked);
-      const verdict = wanted.stay === undefined ? await this.#judge(wait, wanted.targets, check, search) : wanted;
+      const { candidate } = wait;
+      const verdict = await this.#judge(wait, check, search);
       if (verdict.stay === undefined && (await this.#jobs.hasChanged(check.job, search.signal))) return undefined;
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
-      const move = this.#moveOf(ranked, verdict, check);
-      if (!ranked.group.followsRanks) {
+      const move = this.#moveOf(candidate, verdict, check);
+      if (!candidate.group.followsRanks) {
         const ofGroup = waiting.filter(({ allocation }) => allocation.group === move.group);
-        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, this.deps.targetOf(ranked.policy)?.id);
+        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, this.deps.targetOf(candidate.policy)?.id);
         wait.reason = { code: "dry-run", atMs: move.atMs };
         continue;
       }
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
-      this.#recordAttempt(ranked, verdict, check, search);
+      this.#recordAttempt(candidate, verdict, check, search);
       return { move, stop: verdict };
     }
     return undefined;
@@ -222,7 +220,7 @@ export class RankFollower implements MoveSearch {
 
   /** Reads the job, and updates its attempts in the search. */
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
-    const { nomad, targetOf, clock } = this.deps;
+    const { nomad, scopeOf, targetOf, valuesOf, clock } = this.deps;
     const { clients, avoided, signal } = search;
     const all = await nomad.allocations(name, { signal });
     const live = all.filter(({ isLive }) => isLive);
@@ -232,7 +230,7 @@ export class RankFollower implements MoveSearch {
       live.map(({ clientId }) => clientId),
     );
     const allRanked = followingAllocations(job, live, clients, avoided);
-    const followed = { job, all, live, allRanked, clients, targetOf, nowMs: clock.nowMs() };
+    const followed = { job, all, live, allRanked, clients, scopeOf, targetOf, valuesOf, nowMs: clock.nowMs() };
     const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
     return {
@@ -244,29 +242,29 @@ export class RankFollower implements MoveSearch {
   }
 
   /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */
-  async #judge(wait: Wait, wanted: string[], check: JobCheck, search: Search): Promise<Verdict<AllowedStop>> {
-    const { ranked } = wait;
-    const allowed = await this.#applyOwnRules(ranked, wanted, check, search.signal);
+  async #judge(wait: Wait, check: JobCheck, search: Search): Promise<Verdict<AllowedStop>> {
+    const { candidate } = wait;
+    const allowed = candidate.choice;
     if (allowed.stay !== undefined) return allowed;
     const held =
-      reasonNotToRecord(ranked, check.job, search.dryRuns) ??
-      this.#reasonToHold(ranked, allowed.targets, check, search);
+      reasonNotToRecord(candidate, check.job, search.dryRuns) ??
+      this.#reasonToHold(candidate, allowed.targets, check, search);
     if (held !== undefined) return { stay: held };
     const due = this.#dueTargets(wait, allowed.targets, check);
     if (due.stay !== undefined) return due;
     const { targets } = due;
     const stay =
-      reasonToAwaitRanks(ranked, this.deps.areWritesBehind()) ??
-      reasonToAwaitReplacements(ranked, search.moves, this.limit.value, check.nowMs) ??
-      (await this.#reasonForNoRoom(ranked, targets, check, search));
+      reasonToAwaitRanks(candidate, this.deps.areWritesBehind()) ??
+      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs) ??
+      (await this.#reasonForNoRoom(candidate, targets, check, search));
     if (stay !== undefined) return { stay };
-    const safe = await check.guard.judge(proposedStop(ranked, search.avoided), search.signal);
+    const safe = await check.guard.judge(proposedStop(candidate, search.avoided), search.signal);
     return safe.stay === undefined ? { targets, ...safe } : safe;
   }
 
   /** Returns a reason to stay that applies regardless of how long the allocation has waited. */
   #reasonToHold(
-    ranked: RankedAllocation,
+    candidate: Candidate,
     targets: readonly string[],
     check: JobCheck,
     { clients, avoided }: Search,
@@ -275,68 +273,49 @@ export class RankFollower implements MoveSearch {
     const { job, live } = check;
     if (pause.isPaused) return { code: "paused" };
     return (
-      reasonToStay(proposedStop(ranked, avoided), job, live) ??
-      reasonNotToRepeat(ranked, targets, check, usualWaitMs(ranked, delays)) ??
-      reasonToAwaitRest(ranked, targetOf(ranked.policy), delays) ??
-      (ranked.isOutward && reasonToAwaitClients(ranked, job, clients, avoided))
+      reasonToStay(proposedStop(candidate, avoided), job, live) ??
+      reasonNotToRepeat(candidate, targets, check, usualWaitMs(candidate, delays)) ??
+      reasonToAwaitRest(candidate, targetOf(candidate.policy), delays) ??
+      (seeksBetterRank(candidate.goal)
+        ? undefined
+        : reasonToAwaitClients(candidate, reachableClients(candidate, job, clients), avoided))
     );
   }
 
   /** Returns the targets for which the wait is over. */
   #dueTargets(wait: Wait, targets: string[], { job }: JobCheck): Verdict<{ targets: string[] }> {
     const { delays, targetOf, clock } = this.deps;
-    const { group, policy, isOutward } = wait.ranked;
-    if (isOutward) {
-      const waits = this.#waits.of(job).filter(({ ranked }) => ranked.isOutward && ranked.group === group);
+    const { group, policy, goal } = wait.candidate;
+    if (!seeksBetterRank(goal)) {
+      const waits = this.#waits.of(job).filter(({ candidate }) => candidate.goal === goal && candidate.group === group);
       const healthy = new Map(targets.map((id) => [id, this.#farClients.healthOf(id, policy)]));
       return awaitFarTargets(waits, healthy, delays, clock.monoMs());
     }
-    const stay = reasonToWait(wait, waitMs(wait.ranked, targetOf(policy), delays), clock.monoMs());
+    const stay = reasonToWait(wait, waitMs(wait.candidate, targetOf(policy), delays), clock.monoMs());
     return stay === undefined ? { targets } : { stay };
   }
 
   async #reasonForNoRoom(
-    ranked: RankedAllocation,
+    candidate: Candidate,
     targets: readonly string[],
     { job, plans }: JobCheck,
     { clients, signal }: Search,
   ): Promise<StayReason | undefined> {
-    const key = JSON.stringify([ranked.allocation.group, ranked.isOutward, targets]);
+    const key = JSON.stringify([candidate.allocation.group, candidate.goal, targets]);
     if (!plans.has(key)) {
-      const reachable = countReachable(ranked, job, clients, this.deps.scopeOf(ranked.policy));
-      plans.set(key, await this.#room.reasonToStay({ job, ranked, targets, reachable }, signal));
+      const reachable = countReachable(candidate, job, clients, this.deps.scopeOf(candidate.policy));
+      plans.set(key, await this.#room.reasonToStay({ job, candidate, targets, reachable }, signal));
     }
     return plans.get(key);
   }
 
-  /** Returns the targets that the job's own blocks allow. */
-  async #applyOwnRules(
-    ranked: RankedAllocation,
-    targets: string[],
-    { live }: JobCheck,
-    signal: AbortSignal,
-  ): Promise<Verdict<{ targets: string[] }>> {
-    if (ownRulesOf(ranked.group).length === 0) return { targets };
-    const clientOf = await this.#clients.read([...targets, ...live.map(({ clientId }) => clientId)], signal);
-    const propertyOf = (id: string, attribute: string) => clientOf(id)?.properties.get(attribute);
-    const rules = targets.map(createRuleCheck(ranked, { live, propertyOf }));
-    const allowed = targets.filter((_, i) => rules[i] === undefined);
-    if (allowed.length > 0) return { targets: allowed };
-    return { stay: { code: "own-rules", rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
+  #recordAttempt(candidate: Candidate, { targets: [target = ""] }: AllowedStop, check: JobCheck, search: Search): void {
+    const last = lastAttempt(candidate, check.attempts);
+    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(candidate, target, check, last)];
   }
 
-  #recordAttempt(
-    ranked: RankedAllocation,
-    { targets: [target = ""] }: AllowedStop,
-    check: JobCheck,
-    search: Search,
-  ): void {
-    const last = lastAttempt(ranked, check.attempts);
-    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(ranked, target, check, last)];
-  }
-
-  #moveOf(ranked: RankedAllocation, { served }: AllowedStop, check: JobCheck): AllocationMove {
-    const { allocation, client, policy, rank } = ranked;
+  #moveOf(candidate: Candidate, { served }: AllowedStop, check: JobCheck): AllocationMove {
+    const { allocation, client, policy, rank, goal } = candidate;
     return {
       kind: "rank",
       node: client.node ?? client.id,
@@ -347,11 +326,13 @@ export class RankFollower implements MoveSearch {
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       ...(served && { served }),
-      rankReason: ranked.isOutward
-        ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
-        : `Its node had rank ${rank} by policy ${policy}.`,
-      ...(isSingle(ranked) && { isSingle: true }),
-      ...(ranked.isOnFaultyNode && { isOffFaultyNode: true }),
+      goal,
+      rankReason:
+        goal === "far"
+          ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
+          : `Its node had rank ${rank} by policy ${policy}.`,
+      ...(isSingle(candidate) && { isSingle: true }),
+      ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),
     };
   }
 

@@ -8,7 +8,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
-import type { RankedAllocation } from "./follow-rules.js";
+import type { Candidate } from "./candidates.js";
 
 export interface RoomDeps {
   nomad: Pick<NomadSteering, "planAllocations">;
@@ -17,7 +17,7 @@ export interface RoomDeps {
 
 export interface RoomQuestion {
   job: MovableJob;
-  ranked: RankedAllocation;
+  candidate: Candidate;
   /** The IDs of the better clients, or of the far ones. */
   targets: readonly string[];
   /** The job's pool and datacenters have this many clients that take work. */
@@ -42,24 +42,28 @@ export class Room {
 
   /** Returns why the allocation should stay, or undefined if there is enough room. Rejects with NomadError. */
   async reasonToStay(question: RoomQuestion, signal: AbortSignal): Promise<StayReason | undefined> {
-    const { job, ranked, targets, reachable } = question;
+    const { job, candidate, targets, reachable } = question;
     const plan = (count: number) =>
-      this.deps.nomad.planAllocations(job, { group: ranked.allocation.group, count, clientIds: targets }, { signal });
+      this.deps.nomad.planAllocations(
+        job,
+        { group: candidate.allocation.group, count, clientIds: targets },
+        { signal },
+      );
     const obstacles = await plan(1);
     if (obstacles.length > 0)
-      return { code: ranked.isOutward ? "no-room-on-far-nodes" : "no-room-on-better-nodes", obstacles };
-    const needed = ranked.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
+      return { code: candidate.goal === "far" ? "no-room-on-far-nodes" : "no-room-on-better-nodes", obstacles };
+    const needed = candidate.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
     const hasEnough = needed === 1 || (needed <= targets.length && (await plan(needed)).length === 0);
     if (hasEnough || !(await this.#isSampled(question, signal))) return undefined;
     return { code: "too-few-better-nodes", needed, sampled: NOMAD_SAMPLE_SIZE };
   }
 
   /** Returns false if constraints and full nodes leave so few nodes that Nomad scores them all. */
-  async #isSampled({ job, ranked }: RoomQuestion, signal: AbortSignal): Promise<boolean> {
+  async #isSampled({ job, candidate }: RoomQuestion, signal: AbortSignal): Promise<boolean> {
     const { nomad, clock } = this.deps;
     for (const [key, { atMonoMs }] of this.#samplingByGroup)
       if (clock.monoMs() - atMonoMs >= SAMPLING_TTL_MS) this.#samplingByGroup.delete(key);
-    const { group } = ranked.allocation;
+    const { group } = candidate.allocation;
     const key = JSON.stringify([jobKey(job), job.version, group]);
     const known = this.#samplingByGroup.get(key);
     if (known !== undefined) return known.isSampled;

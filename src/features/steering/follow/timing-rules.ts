@@ -3,6 +3,7 @@ import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Ledger } from "../ledger.js";
 import { isOverdue } from "../moves/move-progress.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
+import type { RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { FarHealth } from "./far-clients.js";
 import { isSingle, type RankedAllocation } from "./follow-rules.js";
@@ -64,6 +65,21 @@ export function awaitFarTargets(
   const untilMs = Math.max(usualEndMs(waits), Math.min(...healthy.map((one) => one.sinceMs + proofMs(one))));
   const isProlonged = untilMs > Math.max(usualEndMs(waits), usualEndMs(healthy));
   return { stay: { code: "waiting-to-spread", untilMs, isProlonged } };
+}
+
+/**
+ * A dead client keeps its side in Nomad, and stays ready for five minutes after an election there. The spread would send the
+ * replacement to it. A leader that never saw the client alive does not have it among the `avoided`, but cannot confirm its side.
+ */
+export function reasonToAwaitClients(
+  { policy }: RankedAllocation,
+  reachable: readonly RankedClient[],
+  avoided: ReadonlySet<string>,
+): StayReason | undefined {
+  const isDoubtful = ({ id, confirmedSides, borrowedPolicies }: RankedClient) =>
+    avoided.has(id) || !(confirmedSides?.has(policy) || borrowedPolicies?.includes(policy));
+  const client = reachable.find((one) => one.sides?.has(policy) && isDoubtful(one));
+  return client && { code: "unresponsive-node", node: client.node ?? client.id.slice(0, 8) };
 }
 
 /** An outdated best rank would attract the replacement. */

@@ -14,7 +14,8 @@ import type { Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { RankedAllocation } from "./follow-rules.js";
+import type { Candidate } from "./candidates.js";
+import { seeksBetterRank } from "./goals.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */
@@ -38,7 +39,7 @@ export interface Since {
 
 /** One allocation's countdown to its move. After a pause, its start is moved forward by the pause's length. */
 export interface Wait extends Since {
-  readonly ranked: RankedAllocation;
+  readonly candidate: Candidate;
   readonly targetId: string | undefined;
   state: WaitState;
   /** The allocation stayed for this reason at its last check. */
@@ -48,7 +49,8 @@ export interface Wait extends Since {
 /** After a longer pause, the time before it says nothing about the present ranks. */
 const MAX_PAUSE_MS = 900_000;
 
-const keyOf = ({ allocation, isOutward }: RankedAllocation) => `${allocation.id}/${isOutward}`;
+/** The goals that lead to a better rank share one wait, so that it continues if the allocation's node turns bad. */
+const keyOf = ({ allocation, goal }: Candidate) => `${allocation.id}/${seeksBetterRank(goal) ? "rank" : goal}`;
 
 export class Waits {
   readonly #byJob = new Map<string, Wait[]>();
@@ -64,10 +66,11 @@ export class Waits {
    * blocks a move wins.
    */
   stays(name: JobName): Stay[] {
-    const stays = this.of(name).map(({ ranked, state, reason }): Stay => ({
+    const stays = this.of(name).map(({ candidate, state, reason }): Stay => ({
       namespace: name.namespace,
       jobId: name.jobId,
-      allocationId: ranked.allocation.id,
+      allocationId: candidate.allocation.id,
+      goal: candidate.goal,
       reason: state.name === "counting" ? reason : { code: state.name },
     }));
     return groupBy(stays, ({ allocationId }) => allocationId).map(
@@ -95,13 +98,13 @@ export class Waits {
   }
 
   /**
-   * Returns a wait for each of the job's `worse` allocations. A wait begins again if the target has moved. The job's other
+   * Returns a wait for each of the job's candidates. A wait begins again if the target has moved. The job's other
    * waits end, unless their target is unknown or they are among the `undecided`.
    */
-  update(name: JobName, worse: readonly RankedAllocation[], undecided: readonly Wait[]): Wait[] {
-    const before = new Map(this.of(name).map((wait) => [keyOf(wait.ranked), wait]));
-    const waits = worse.map((ranked) => this.#continueOrBegin(ranked, before.get(keyOf(ranked))));
-    for (const ranked of worse) before.delete(keyOf(ranked));
+  update(name: JobName, candidates: readonly Candidate[], undecided: readonly Wait[]): Wait[] {
+    const before = new Map(this.of(name).map((wait) => [keyOf(wait.candidate), wait]));
+    const waits = candidates.map((candidate) => this.#continueOrBegin(candidate, before.get(keyOf(candidate))));
+    for (const candidate of candidates) before.delete(keyOf(candidate));
     const kept = [...before.values()].filter((wait) => this.#isTargetUnknown(wait) || undecided.includes(wait));
     for (const wait of kept) {
       if (this.#isTargetUnknown(wait)) this.#resumeIfKnown(wait);
@@ -111,19 +114,22 @@ export class Waits {
     return waits;
   }
 
-  #continueOrBegin(ranked: RankedAllocation, last: Wait | undefined): Wait {
+  #continueOrBegin(candidate: Candidate, last: Wait | undefined): Wait {
     const { targetOf, clock } = this.deps;
-    const targetId = targetOf(ranked.policy)?.id ?? last?.targetId;
+    const targetId = targetOf(candidate.policy)?.id ?? last?.targetId;
     if (last?.state.name === "ranks-changing") this.#enter(last, "counting");
-    if (last !== undefined && (ranked.isOnFaultyNode || (last.targetId === targetId && !hasTurnedPoor(last, ranked))))
-      return { ...last, ranked, targetId };
+    if (
+      last !== undefined &&
+      (candidate.isOnFaultyNode || (last.targetId === targetId && !hasTurnedPoor(last, candidate)))
+    )
+      return { ...last, candidate, targetId };
     const beginning = { sinceMonoMs: clock.monoMs(), sinceMs: clock.nowMs() };
-    return { ranked, targetId, state: { name: "counting" }, reason: { code: "queued" }, ...beginning };
+    return { candidate, targetId, state: { name: "counting" }, reason: { code: "queued" }, ...beginning };
   }
 
   /** A wait on a poor node continues while the target is unknown, because that rank does not depend on the target. */
   #resumeIfKnown(wait: Wait): void {
-    const isKnown = !this.#isTargetUnknown(wait) || wait.ranked.rank === RANK.poor;
+    const isKnown = !this.#isTargetUnknown(wait) || wait.candidate.rank === RANK.poor;
     this.#enter(wait, isKnown ? "counting" : "ranks-unknown");
   }
 
@@ -144,8 +150,8 @@ export class Waits {
     return [...this.#byJob.values()].flat();
   }
 
-  #isTargetUnknown({ ranked }: Wait): boolean {
-    return this.deps.targetOf(ranked.policy) === undefined;
+  #isTargetUnknown({ candidate }: Wait): boolean {
+    return this.deps.targetOf(candidate.policy) === undefined;
   }
 }
 
@@ -153,6 +159,6 @@ export class Waits {
  * An allocation that is well placed, such as one that is far by design, keeps its wait for ever. If that time counted, a
  * short loss in its zone would stop it at once.
  */
-function hasTurnedPoor(last: Wait, { rank }: RankedAllocation): boolean {
-  return isWellPlaced(last.reason) && last.ranked.rank < RANK.poor && rank === RANK.poor;
+function hasTurnedPoor(last: Wait, { rank }: Candidate): boolean {
+  return isWellPlaced(last.reason) && last.candidate.rank < RANK.poor && rank === RANK.poor;
 }

@@ -94,6 +94,11 @@ export function policyOfAttribute(attribute: string): string | undefined {
   return policyOfKey(/^\$\{meta\.(.+)\}$/.exec(attribute)?.[1] ?? "", RANK_KEY_PREFIX);
 }
 
+/** Returns true for the rank or the side by any policy. */
+export function isRankOrSide(attribute: string): boolean {
+  return [RANK_KEY_PREFIX, SIDE_KEY_PREFIX].some((prefix) => attribute.startsWith(`\${meta.${prefix}`));
+}
+
 function policyOfKey(key: string, prefix: string): string | undefined {
   if (!key.startsWith(prefix)) return undefined;
   return key.slice(prefix.length).replace(/_(.)/g, (_, escaped: string) => (escaped === "-" ? "." : escaped));

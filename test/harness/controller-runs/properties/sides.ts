@@ -60,11 +60,11 @@ export class Sides {
     const [group, side] = [nomad.groupOf(allocation), nomad.sideOf(client)];
     if (!isForRank || side === undefined || !nomad.clients[client]?.isEligible) return undefined;
     const better = nomad.feasible(group).filter((one) => nomad.rankOf(one)! < nomad.rankOf(client)!);
-    const { hasSpread, hasGuard } = group.spec;
     // A group may leave a slow client, unless its blocks treat all clients of a side alike.
-    if (better.some((one) => !hasSpread || (!hasGuard && (side === "near" || nomad.sideOf(one) === side))))
-      return undefined;
-    if (!hasSpread) return `${allocation.label} has no spread, and is stopped without a better client`;
+    if (!group.spec.hasSpread)
+      return better.length > 0
+        ? undefined
+        : `${allocation.label} has no spread, and is stopped without a better client`;
     const crossing = { allocation, isOutward: side === "near", circumstances: this.#circumstances(group, earlier) };
     const wrong =
       (crossing.isOutward ? this.#wrongOutwards(group, allocation) : this.#wrongInwards(group)) ??

@@ -16,19 +16,19 @@ const RUNS = [
 ];
 
 /** The seeds were chosen with these blocks. */
-function withReleasedBlocks(scenario: Scenario): Scenario {
+function withoutGuard(scenario: Scenario): Scenario {
   return { ...scenario, groups: scenario.groups.map((group) => ({ ...group, hasGuard: false })) };
 }
 
 describe("two controllers in generated runs", () => {
   test.each(RUNS)("all properties hold in run $seed, in which $fault", async ({ seed }) => {
-    const { violations, stops } = await playScenario(withReleasedBlocks(generateScenario(seed)));
+    const { violations, stops } = await playScenario(withoutGuard(generateScenario(seed)));
     expect(violations).toEqual([]);
     expect(stops).toBeGreaterThan(1);
   });
 
   test("an outward move waits while the rank of the most crowded client changes", async () => {
-    expect((await playScenario(withReleasedBlocks(generateZones(921_140)))).violations).toEqual([]);
+    expect((await playScenario(generateZones(921_140))).violations).toEqual([]);
   });
 
   test("all properties hold in a run whose groups move inwards and outwards", async () => {

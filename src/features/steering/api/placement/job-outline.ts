@@ -4,9 +4,10 @@ import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
 import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
+import { ownRulesOf } from "../../follow/own-rules.js";
 import { hasSideSpread, renderedBlocksOf } from "../../follow/sides.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
-import { policyOfAttribute } from "../../ranks/rank.js";
+import { policyOfAttribute, SIDE_KEY_PREFIX } from "../../ranks/rank.js";
 
 /** The words of other obstacles can quote the job file, such as the path of a mount. */
 const PUBLIC_OBSTACLES: readonly GroupObstacle["code"][] = [
@@ -33,7 +34,7 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       ...omitUndefined({ blocks: renderedBlocksOf(group) }),
       hasUnreadConstraints: required.some((one) => !isOnRank(one) && !one.isImplicit),
       copies: [],
-      ownRules: [],
+      ownRules: ownRulesOf(group).filter((rule) => rule.includes(SIDE_KEY_PREFIX)),
       // The constraint of `policy render --hard` holds no secret, and rules out only refused nodes.
       requirements: required
         .filter(isOnRank)

@@ -16,7 +16,6 @@ import {
   rankConstraint,
   sideSpread,
 } from "../../../../../src/features/steering/ranks/blocks.js";
-import { evenSideSpread } from "../../../../harness/released-blocks.js";
 import { findSites } from "../../../../../src/features/steering/sites/site-latencies.js";
 import type { CandidateLink } from "../../../../../src/policy/evaluate/candidate.js";
 import { candidate, decideOver, evaluator } from "../../../../harness/candidates.js";
@@ -372,7 +371,7 @@ const SPREAD = {
   Affinities: [healthyAffinity("fast")],
   Spreads: [sideSpread("fast"), guardSpread("fast", { spread: true })],
 };
-const RELEASED_SPREAD = { Spreads: [evenSideSpread("fast")] };
+const EVEN_SIDES = { Spreads: [{ ...sideSpread("fast"), SpreadTarget: null }] };
 
 describe("a group with the spread over the sides", () => {
   test.each([
@@ -419,7 +418,7 @@ describe("a group with the spread over the sides", () => {
   test("is far by design beside a better far client only if its blocks treat those alike", async () => {
     const isByDesign = async (group: object) =>
       (await explanationOf({ ...ZONED, onNodes: [5, 1, 2], group })).groups[0]?.copies[0]?.isFarByDesign;
-    expect([await isByDesign(SPREAD), await isByDesign(RELEASED_SPREAD)]).toEqual([true, false]);
+    expect([await isByDesign(SPREAD), await isByDesign(EVEN_SIDES)]).toEqual([true, false]);
   });
 
   test.each<Setting & { cause: RegExp }>([
@@ -439,23 +438,9 @@ describe("a group with the spread over the sides", () => {
     async (outage) => {
       const setting = { ...ZONED, onNodes: [1, 1, 2], far: [], ...outage };
       expect(await explained({ ...setting, group: SPREAD })).not.toMatch(/give each client a zone label|policy render/);
-      expect(await explained({ ...setting, group: RELEASED_SPREAD })).toContain(
-        "`hypercore policy render fast --spread`",
-      );
+      expect(await explained({ ...setting, group: EVEN_SIDES })).toContain("`hypercore policy render fast --spread`");
     },
   );
-
-  test("is recognized in the answer of a sidecar of release 0.12, and gets no advice on its blocks", async () => {
-    const { reader } = scriptedNomad({ onNodes: [1, 1, 2], far: ZONED.far, group: SPREAD });
-    const read = await reader.read({ namespace: "default", jobId: "api" });
-    const ownRules = SPREAD.Spreads.map(({ Attribute }) => `spread on ${Attribute}`);
-    const groups = read?.groups.map((group) => ({ ...group, blocks: undefined, hasSideSpread: false, ownRules }));
-    const job = await explainRead({ ...read, groups }, ZONED);
-    expect(jobExplanationText(job, PLAIN)).toMatch(
-      /^(?!.*(policy render|competes)).*IBRL moves some of the allocations/s,
-    );
-    expect(job.groups[0]).toMatchObject({ blocks: null, renderCommand: null });
-  });
 
   test("shows why the leader has not spread it out", async () => {
     const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
@@ -511,10 +496,10 @@ describe("a group with outdated blocks", () => {
   const hard = { Constraints: [rankConstraint("fast")] };
 
   test.each<Partial<Setting> & { blocks: string; flags: string }>([
-    { group: { Spreads: [] }, blocks: "released-plain", flags: "" },
-    { group: RELEASED_SPREAD, job: hard, blocks: "released-spread", flags: " --spread --hard" },
-    { group: { ...RELEASED_SPREAD, Count: 1 }, onNodes: [1], blocks: "released-spread", flags: " --count 1" },
-    { group: RELEASED_SPREAD, far: [], blocks: "released-spread", flags: "" },
+    { group: { Spreads: [] }, blocks: "mixed", flags: "" },
+    { group: EVEN_SIDES, job: hard, blocks: "mixed", flags: " --spread --hard" },
+    { group: { ...EVEN_SIDES, Count: 1 }, onNodes: [1], blocks: "mixed", flags: " --count 1" },
+    { group: EVEN_SIDES, far: [], blocks: "mixed", flags: "" },
     { group: { Spreads: SPREAD.Spreads }, sourceArguments: ["--consul"], blocks: "mixed", flags: " --spread --consul" },
     { group: SPREAD, job: { Affinities: rankAffinities("fast") }, blocks: "mixed", flags: " --spread" },
   ])("gets the command for $blocks blocks, with$flags", async ({ blocks, flags, ...setting }) => {
@@ -522,13 +507,11 @@ describe("a group with outdated blocks", () => {
     const renderCommand = `hypercore policy render fast${flags}`;
     expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
     for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
-      expect(text).toMatch(
-        new RegExp(`Warning: .*are outdated.*first with \`hypercore install\`.*output of \`${renderCommand}\`\\.$`),
-      );
+      expect(text).toMatch(new RegExp(`Warning: .*are outdated.*output of \`${renderCommand}\`\\.$`));
   });
 
   test("shares one line of the list with the others", async () => {
-    const groups = { api: RELEASED_SPREAD, blog: { Spreads: [] }, cart: SPREAD, docs: { Spreads: SPREAD.Spreads } };
+    const groups = { api: EVEN_SIDES, blog: { Spreads: [] }, cart: SPREAD, docs: { Spreads: SPREAD.Spreads } };
     const jobs = await Promise.all(
       Object.entries(groups).map(([jobId, group]) =>
         explanationOf({ ...ZONED, onNodes: [3, 1, 2], group }, { namespace: "default", jobId }),
@@ -554,7 +537,7 @@ describe("a far client in another region", () => {
 
   test.each<Partial<Setting> & { warns: boolean }>([
     { group: SPREAD, warns: true },
-    { group: RELEASED_SPREAD, incomparable: ["fast"], warns: true },
+    { group: SPREAD, incomparable: ["fast"], warns: true },
     { group: {}, warns: false },
     { group: SPREAD, job: { Datacenters: ["east", "west"] }, warns: false },
     { group: { ...SPREAD, ...ON_WORKERS.group }, failing: { worker: [5] }, warns: false },

@@ -21,8 +21,8 @@ const WITH_SPREAD = {
   Spreads: [SIDES, targeted(RANKS, { 0: 1, 5: 0, 6: 0, 9: 0 })],
 };
 const PLAIN = { Affinities, Spreads: [targeted(RANKS, { 0: 1, 6: 0, 9: 0 })] };
-const RELEASED_SPREAD = { Affinities, Spreads: [SPREAD] };
-const RELEASED_PLAIN = { Affinities, Spreads: [] };
+const EVEN_SIDES = { Affinities, Spreads: [SPREAD] };
+const UNGUARDED = { Affinities, Spreads: [] };
 const SSD = { LTarget: "${meta.disk}", Operand: "=", RTarget: "ssd", Weight: 50 };
 
 function groupWith(group: object, job: object = {}) {
@@ -44,7 +44,7 @@ function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOnNo
     hasMeta: false,
     followsRanks: true,
     replacesOnNode,
-    group: { Affinities, Spreads: [SPREAD], Meta: { ibrl_min_healthy: "0" }, ...group },
+    group: { ...WITH_SPREAD, Meta: { ibrl_min_healthy: "0" }, ...group },
   });
   model.startFollowingLeader();
   const live = () => job.allocations.filter(({ isLive }) => isLive);
@@ -69,14 +69,14 @@ describe("renderedBlocksOf", () => {
     ["those blocks at both levels", "spread", WITH_SPREAD, WITH_SPREAD],
     ["those blocks beside the job's own", "spread", WITH_SPREAD, { Affinities: [SSD], Spreads: [{ Attribute: "x" }] }],
     ["the plain blocks", "plain", PLAIN],
-    ["the plain blocks in a job with released ones", "plain", PLAIN, RELEASED_PLAIN],
-    ["the released spread", "released-spread", RELEASED_SPREAD],
-    ["the released affinities", "released-plain", RELEASED_PLAIN],
-    ["a guard with other targets", "released-plain", { Affinities, Spreads: [targeted(RANKS, { 0: 1, 6: 0 })] }],
-    ["released affinities with the new spread", "mixed", { Affinities, Spreads: WITH_SPREAD.Spreads }],
-    ["new blocks in a job with the released spread", "mixed", WITH_SPREAD, RELEASED_SPREAD],
-    ["the new spread without its guard", "mixed", { ...WITH_SPREAD, Spreads: [SIDES] }],
-    ["the plain blocks with the released spread", "mixed", PLAIN, { Spreads: [SPREAD] }],
+    ["the plain blocks in a job with their affinities", "plain", PLAIN, UNGUARDED],
+    ["an even spread over the sides", "mixed", EVEN_SIDES],
+    ["affinities without the guard", "mixed", UNGUARDED],
+    ["a guard with other targets", "mixed", { Affinities, Spreads: [targeted(RANKS, { 0: 1, 6: 0 })] }],
+    ["the plain affinities with the spread", "mixed", { Affinities, Spreads: WITH_SPREAD.Spreads }],
+    ["the spread in a job with an even one", "mixed", WITH_SPREAD, { Spreads: [SPREAD] }],
+    ["the spread without its guard", "mixed", { ...WITH_SPREAD, Spreads: [SIDES] }],
+    ["the plain blocks with an even spread over the sides", "mixed", PLAIN, { Spreads: [SPREAD] }],
     ["a group that names no rank", undefined, { Affinities: [SSD] }],
   ])("takes %s for %s", (...[, expected, group, job]) => {
     expect(renderedBlocksOf(groupWith(group, job))).toBe(expected);
@@ -85,7 +85,7 @@ describe("renderedBlocksOf", () => {
 
 describe("the job's own rules", () => {
   test("include none of the rendered blocks", () => {
-    const all = [WITH_SPREAD, PLAIN, RELEASED_SPREAD, RELEASED_PLAIN];
+    const all = [WITH_SPREAD, PLAIN, UNGUARDED];
     expect(all.flatMap((blocks) => ownRulesOf(groupWith(blocks)))).toEqual([]);
   });
 
@@ -189,9 +189,8 @@ describe("surplusSide", () => {
   });
 });
 
-describe("a move for a better rank, with the released spread over the sides", () => {
+describe("an inward move", () => {
   test.each<Layout & { title: string; ends: string }>([
-    { title: "ends when half is near", onNodes: [3, 3, 3, 4, 4, 4], ends: "111444" },
     { title: "takes a group of one inwards", onNodes: [3], ends: "1" },
     {
       title: "fills a lone best node up to half",
@@ -200,17 +199,6 @@ describe("a move for a better rank, with the released spread over the sides", ()
       onNodes: [1, 2, 3, 4],
       ends: "1134",
     },
-    { title: "leaves a slow near node", ranks: [1, 3, 3, 3], onNodes: [1, 2, 3], ends: "113" },
-    {
-      title: "leaves a slow near node for a far one",
-      ranks: [3, 3, 1, 1],
-      onNodes: [1, 1, 2, 3],
-      replacesOnNode: 4,
-      ends: "1234",
-    },
-    { title: "leaves a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], replacesOnNode: 3, ends: "123" },
-    { title: "leaves a poor node", ranks: [1, 1, 6], sides: "nnF", onNodes: [1, 2, 3], ends: "112" },
-    { title: "gathers the group if no client has a side", sides: "", onNodes: [1, 3, 4], ends: "111" },
     { title: "does not count an unconfirmed side", sides: "nnfF", onNodes: [3, 3, 3, 4, 4, 4], ends: "333444" },
   ])("$title", async ({ ends, ...layout }) => {
     expect(await spreading({ replacesOnNode: 1, ...layout }).nodesAfterMinutes(12)).toBe(ends);
@@ -258,13 +246,13 @@ describe("an outward move", () => {
 
   test.each<Partial<Layout> & { title: string; codes: string[]; change?: (model: EligibilityModel) => unknown }>([
     { title: "in a group of one", onNodes: [1], codes: [] },
-    { title: "without the spread", group: { Spreads: [] }, codes: [] },
+    { title: "without the spread", group: PLAIN, codes: [] },
     {
       title: "for a spread with targets",
       group: { Spreads: [{ ...SPREAD, SpreadTarget: [{ Value: "near", Percent: 90 }] }] },
       codes: [],
     },
-    { title: "with mixed blocks", group: { Spreads: WITH_SPREAD.Spreads }, codes: [] },
+    { title: "with mixed blocks", group: { Affinities }, codes: [] },
     { title: "for another policy's sides", group: { Spreads: [{ Attribute: sideAttribute("other") }] }, codes: [] },
     {
       title: "if only the survivors are near",
@@ -306,7 +294,7 @@ describe("an outward move", () => {
     { title: "beside a dead client that the leader never saw", sides: "nnfN", codes: ["unresponsive-node"] },
     {
       title: "against the job's own affinity",
-      group: { Affinities: [...Affinities, SSD] },
+      group: { Affinities: [...WITH_SPREAD.Affinities, SSD] },
       onNodes: [1, 1],
       change: (model) => (model.client(1).properties = new Map([["${meta.disk}", "ssd"]])),
       codes: ["own-rules"],
@@ -373,15 +361,15 @@ describe("an outward move", () => {
     expect(await nodesAfterMinutes(1)).toBe("23");
   });
 
-  test("ends after three misses, also under the next leader, and leaves the tries for a better rank", async () => {
+  test("ends after three misses, also under the next leader, and leaves the tries for an inward move", async () => {
     const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2], replacesOnNode: 2 });
     await nodesAfterMinutes(40);
     model.startFollowingLeader();
     await nodesAfterMinutes(50);
     expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["too-many-misses"]]);
-    model.ranks = [1, 3, 3, 3];
+    Object.assign(model, { ranks: [1, 2, 2, 2], sides: "nfff" });
     job.replacesOnNode = 1;
-    expect(await nodesAfterMinutes(8)).toBe("111");
+    expect(await nodesAfterMinutes(8)).toBe("112");
   });
 });
 
@@ -478,11 +466,11 @@ describe("a miss on a poor client", () => {
   }
 
   test.each([
-    { title: "the released affinities", group: RELEASED_PLAIN },
-    { title: "the released spread", group: RELEASED_SPREAD },
+    { title: "no guard", group: UNGUARDED },
+    { title: "an even spread over the sides", group: EVEN_SIDES },
     { title: "a spread of its own", group: OWN_SPREAD },
-    { title: "the released affinities, although the client has no finding", group: RELEASED_PLAIN, isAvoided: false },
-    { title: "the released affinities, if it ends on a second poor client", group: RELEASED_PLAIN, replacesOnNode: 4 },
+    { title: "no guard, although the client has no finding", group: UNGUARDED, isAvoided: false },
+    { title: "no guard, if it ends on a second poor client", group: UNGUARDED, replacesOnNode: 4 },
   ])("holds for an hour a group with $title", async ({ group, ...options }) => {
     const { model, nodesAfterMinutes } = missing(group, options);
     await nodesAfterMinutes(30);
@@ -500,13 +488,13 @@ describe("a miss on a poor client", () => {
   });
 
   test("is repeated four times without the guard", async () => {
-    const { model, nodesAfterMinutes } = missing(RELEASED_PLAIN);
+    const { model, nodesAfterMinutes } = missing(UNGUARDED);
     await nodesAfterMinutes(320);
     expect([model.calls.length, await model.stayCodes()]).toEqual([5, ["too-many-misses"]]);
   });
 
   test("still counts when the client's fault returns within the hour", async () => {
-    const { model, nodesAfterMinutes } = missing(RELEASED_PLAIN);
+    const { model, nodesAfterMinutes } = missing(UNGUARDED);
     await nodesAfterMinutes(4);
     Object.assign(model, { ranks: [1, 1, 1, 6] }).setNode(3, "good");
     await nodesAfterMinutes(35);
@@ -520,7 +508,7 @@ describe("a miss on a poor client", () => {
       ranks: [1, 1, 6, 1],
       sides: "",
       onNodes: [1, 1, 2, 3, 4],
-      group: RELEASED_PLAIN,
+      group: UNGUARDED,
     });
     model.setNode(3, "bad");
     await nodesAfterMinutes(5);
@@ -535,13 +523,6 @@ describe("a miss on a poor client", () => {
 describe("a miss of an inward move", () => {
   test.each<Layout & { title: string; stops: number }>([
     { title: "the only near client runs as many", onNodes: [1, 2, 3], replacesOnNode: 2, stops: 1 },
-    {
-      title: "that is so with the released spread",
-      onNodes: [1, 2, 3],
-      replacesOnNode: 2,
-      group: RELEASED_SPREAD,
-      stops: 1,
-    },
     { title: "the only near client runs fewer", onNodes: [1, 3, 3], stops: 3 },
     {
       title: "there are two near clients",

@@ -7,7 +7,6 @@ import {
   rankConstraint,
   sideSpread,
 } from "../../../../../../src/features/steering/ranks/blocks.js";
-import { evenSideSpread } from "../../../../../harness/released-blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
@@ -120,7 +119,10 @@ describe("PlacementReader", () => {
   });
 
   test("names the groups with outdated blocks in one line, with the flags that they had", async () => {
-    const group = { Spreads: [evenSideSpread("near-db")], Constraints: [rankConstraint("near-db")] };
+    const group = {
+      Spreads: [{ ...sideSpread("near-db"), SpreadTarget: null }],
+      Constraints: [rankConstraint("near-db")],
+    };
     const jobs = [
       { ...API, group },
       { ...API, id: "blog" },

@@ -1,0 +1,110 @@
+/** Applies the rule of goals.ts to a job: which allocations would gain from a move, and on which clients. It does no I/O. */
+import { groupByKey } from "../../../base/group-by.js";
+import type { StayReason, Verdict } from "../moves/stay-reason.js";
+import { isGood, RANK, type RankedClient, type RankScope } from "../ranks/rank.js";
+import type { FollowedJob } from "./attempts.js";
+import { alternatives, betterClients, isSingle, type RankedAllocation, reachableClients } from "./follow-rules.js";
+import { countOn, gainOf, type Goal, GOALS, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
+import { createRuleCheck } from "./own-rules.js";
+import { surplusSide } from "./sides.js";
+
+/** An allocation that falls short of a goal. It can be a candidate for several. */
+export interface Candidate extends RankedAllocation {
+  goal: Goal;
+  /** The IDs of the clients for which the allocation may be stopped, or why there are none. */
+  choice: Verdict<{ targets: string[] }>;
+}
+
+/** Holds what an allocation is compared with. */
+interface Comparison extends FollowedJob {
+  layout: Layout;
+  /** The clients that are neither bad nor unresponsive. */
+  usable: readonly RankedClient[];
+  scope: RankScope;
+}
+
+/** Returns the job's candidates in the order in which they should move. */
+export function candidatesOf(followed: FollowedJob, usable: readonly RankedClient[]): Candidate[] {
+  const { job, allRanked, scopeOf } = followed;
+  const candidates = [...groupByKey(allRanked, ({ group }) => group).values()].flatMap((members) => {
+    const layout = layoutOf(members[0] as RankedAllocation, followed);
+    const comparison = { ...followed, layout, usable, scope: scopeOf(layout.policy) };
+    const measures = measuresOf(layout);
+    return members.flatMap((ranked) => {
+      const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
+      return measures.flatMap((measure) => {
+        const { goal } = measure;
+        const choice = choose(ranked, goal, gains.get(measure) ?? [], comparison);
+        const urgency = goal === "far" ? countOn(layout, ranked.client) : ranked.rank;
+        return choice === undefined ? [] : { candidate: { ...ranked, goal, choice }, urgency };
+      });
+    });
+  });
+  const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
+  return candidates
+    .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || b.urgency - a.urgency)
+    .map(({ candidate }) => candidate);
+}
+
+function layoutOf({ allocation, group, policy }: RankedAllocation, { live, clients }: FollowedJob): Layout {
+  const used = live
+    .filter((one) => one.group === allocation.group)
+    .flatMap(({ clientId }) => clients.find(({ id }) => id === clientId) ?? []);
+  return { group, policy, used };
+}
+
+/** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */
+function choose(
+  ranked: RankedAllocation,
+  goal: Goal,
+  gaining: readonly RankedClient[],
+  comparison: Comparison,
+): Candidate["choice"] | undefined {
+  const { job, layout, usable, scope } = comparison;
+  const allowed = alternatives(ranked, job, gaining, scope);
+  if (allowed.length === 0) {
+    const stay = reasonForNoGain(ranked, goal, gaining, comparison);
+    return stay && { stay };
+  }
+  // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
+  if (isSingle(ranked) && ranked.rank === RANK.runnerUp && betterClients(ranked, job, usable, scope).length > 1)
+    return { stay: { code: "small-gain" } };
+  const limit = siblingLimit(ranked, goal, layout);
+  const free = allowed.filter((client) => countOn(layout, client) < limit).map(({ id }) => id);
+  if (free.length === 0)
+    return { stay: goal === "far" ? { code: "no-far-node", needsToCross: false } : { code: "better-nodes-taken" } };
+  const rules = free.map(createRuleCheck(ranked, comparison));
+  const targets = free.filter((_, i) => rules[i] === undefined);
+  if (targets.length > 0) return { targets };
+  return { stay: { code: "own-rules", rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
+}
+
+/** A target must run fewer of the group's allocations than this. */
+function siblingLimit({ group, client, rank }: RankedAllocation, goal: Goal, layout: Layout): number {
+  if (group.hasDistinctHosts) return 1;
+  // Rank 2 exists so that a single best node does not get all allocations.
+  return goal === "rank" && rank === RANK.runnerUp ? countOn(layout, client) : Infinity;
+}
+
+/** Returns a reason if the allocation looks misplaced although no move is allowed, so that its owner learns why. */
+function reasonForNoGain(
+  ranked: RankedAllocation,
+  goal: Goal,
+  gaining: readonly RankedClient[],
+  { job, layout, usable, scope }: Comparison,
+): StayReason | undefined {
+  const { client, group, policy, rank } = ranked;
+  const surplus = surplusSide(group.count, sidesOf(layout));
+  if (goal === "far") {
+    if (surplus !== "near" || !mayLeaveNearSide(layout)(client)) return undefined;
+    const crossing = { ...ranked, group: { ...group, crossesDatacenters: true } };
+    return { code: "no-far-node", needsToCross: alternatives(crossing, job, gaining, scope).length > 0 };
+  }
+  const better = goal === "faulty" || !isGood(rank) ? [] : betterClients(ranked, job, usable, scope);
+  if (better.length === 0) return undefined;
+  if (goal === "rank") return { code: "ranks-not-preferred" };
+  const isChanging = ({ sides, confirmedSides }: RankedClient) => sides?.has(policy) && !confirmedSides?.has(policy);
+  if (isChanging(client) || (surplus === "far" && better.every(isChanging))) return { code: "ranks-changing" };
+  const isFar = client.confirmedSides?.get(policy) === "far";
+  return { code: isFar && surplus !== "far" ? "far-by-design" : "ranks-count-alike" };
+}
