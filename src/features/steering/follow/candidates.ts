@@ -23,7 +23,7 @@ interface Comparison extends FollowedJob {
   scope: RankScope;
 }
 
-/** Returns the job's candidates in the order in which they should move. */
+/** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
 export function candidatesOf(followed: FollowedJob, usable: readonly RankedClient[]): Candidate[] {
   const { job, allRanked, scopeOf } = followed;
   const candidates = [...groupByKey(allRanked, ({ group }) => group).values()].flatMap((members) => {
@@ -34,15 +34,16 @@ export function candidatesOf(followed: FollowedJob, usable: readonly RankedClien
       const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
       return measures.flatMap((measure) => {
         const { goal } = measure;
-        const choice = choose(ranked, goal, gains.get(measure) ?? [], comparison);
-        const urgency = goal === "far" ? countOn(layout, ranked.client) : ranked.rank;
-        return choice === undefined ? [] : { candidate: { ...ranked, goal, choice }, urgency };
+        const gaining = gains.get(measure) ?? [];
+        const choice = choose(ranked, goal, gaining, comparison);
+        const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
+        return choice ? { candidate: { ...ranked, goal, choice }, change, crowd: countOn(layout, ranked.client) } : [];
       });
     });
   });
   const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
   return candidates
-    .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || b.urgency - a.urgency)
+    .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || a.change - b.change || b.crowd - a.crowd)
     .map(({ candidate }) => candidate);
 }
 
@@ -80,10 +81,13 @@ function choose(
 }
 
 /** A target must run fewer of the group's allocations than this. */
-function siblingLimit({ group, client, rank }: RankedAllocation, goal: Goal, layout: Layout): number {
+function siblingLimit({ group, client, rank, isOnFaultyNode }: RankedAllocation, goal: Goal, layout: Layout): number {
   if (group.hasDistinctHosts) return 1;
+  if (isOnFaultyNode || group.count === 1) return Infinity;
+  // Nomad's penalty for a client with all siblings cancels any rank, and the client would be a single point of failure.
+  const siblings = group.count - 1;
   // Rank 2 exists so that a single best node does not get all allocations.
-  return goal === "rank" && rank === RANK.runnerUp ? countOn(layout, client) : Infinity;
+  return goal === "rank" && rank === RANK.runnerUp ? Math.min(siblings, countOn(layout, client)) : siblings;
 }
 
 /** Returns a reason if the allocation looks misplaced although no move is allowed, so that its owner learns why. */

@@ -393,7 +393,7 @@ describe("RankFollower on 300 nodes", () => {
     const { model, addOnNodes, passMinutes } = clusterWithRanks(
       Array.from({ length: 300 }, (_, i) => (i < 100 ? 1 : 3)),
     );
-    addOnNodes("api", [1, 1, 300]).fitsOn = (id) => Number(id.slice(7)) <= best || Number(id.slice(7)) > 300 - others;
+    addOnNodes("api", [1, 2, 300]).fitsOn = (id) => Number(id.slice(7)) <= best || Number(id.slice(7)) > 300 - others;
     await passMinutes(7);
     const codes = stops === 0 ? ["too-few-better-nodes"] : [];
     expect(model.calls.length).toEqual(stops);

@@ -75,6 +75,24 @@ describe("RankFollower", () => {
     expect((await model.ledger()).following).toEqual({ attempts: [], stays: [] });
   });
 
+  test("takes the allocation of the most crowded client first, among those with the same rank", async () => {
+    const { model } = following({ ranks: [1, 1, 3, 3, 3], onNodes: [3, 4, 5, 5] });
+    await model.passSeconds(350);
+    expect(model.calls).toEqual(["stop api-2"]);
+  });
+
+  test.each<{ rank: Rank; isFaulty: boolean; targets: string[] }>([
+    { rank: 3, isFaulty: false, targets: ["client-2"] },
+    { rank: 9, isFaulty: false, targets: ["client-2"] },
+    { rank: 6, isFaulty: true, targets: ["client-1", "client-2"] },
+  ])("moves to a client with all siblings only off a faulty one: %j", async ({ rank, isFaulty, targets }) => {
+    const { model, job, passMinutes } = following({ ranks: [1, 1, rank], onNodes: [1, 1, 3] });
+    job.fitsOn = (id) => id === "client-1";
+    if (isFaulty) model.setNode(3, "bad");
+    await passMinutes(6);
+    expect([model.plannedOn[0], model.calls.length]).toEqual([targets, Number(isFaulty)]);
+  });
+
   test("waits for the configured time", async () => {
     const { model } = following({ ranks: [1, 1, 3], onNodes: [1, 2, 3] });
     model.startFollowingLeader("on", 900_000);
@@ -333,7 +351,7 @@ describe("RankFollower", () => {
       targets: ["client-1", "client-2"],
     },
   ])("for another datacenter, stops $title", async ({ rank, fields, isByDatacenter, targets }) => {
-    const { model, job, passMinutes } = following({ ranks: [1, 1, rank], onNodes: [1, 1, 3] });
+    const { model, job, passMinutes } = following({ ranks: [1, 1, rank], onNodes: [1, 2, 3] });
     job.fields = fields;
     model.scope = { isByDatacenter };
     ["eu-a", "us-a", "eu-b"].forEach((name, i) => (model.client(i + 1).datacenter = name));
@@ -403,7 +421,7 @@ describe("RankFollower", () => {
     { title: "its target is drained", change: ({ model }) => model.drainNode(1) },
     { title: "the job's blocks change", change: ({ job }) => (job.group = { Affinities: rankAffinities("near", 3) }) },
   ])("gives up after three misses, also in new versions and under a new leader, until $title", async ({ change }) => {
-    const setting = following({ ranks: [1, 1, 3, 3], onNodes: [2, 2, 3] });
+    const setting = following({ ranks: [1, 1, 3, 3], onNodes: [1, 2, 3] });
     const { model, job, passMinutes, redeploy } = setting;
     job.replacesOnNode = 3;
     await passMinutes(34);

@@ -111,7 +111,7 @@ describe("a group with the blocks of --spread", () => {
     {
       title: "moves inwards until half is near",
       onNodes: [3, 3, 3, 4, 4, 4],
-      ends: "111444",
+      ends: "111344",
       codes: ["far-by-design"],
     },
     { title: "moves outwards", onNodes: [1, 2, 2], replacesOnNode: 3, ends: "123", codes: ["far-by-design"] },
