@@ -17,7 +17,6 @@ import {
 } from "../../base/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
-import { GOALS } from "./follow/goals.js";
 
 const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
@@ -52,7 +51,21 @@ export const servedFields = {
   instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
 };
 
-/** What a move of the follower is for. A leader of release 0.13 drops it, and a later one might have other goals. */
+/** What a move of the follower is for, the most important first. follow/goals.ts measures them. */
+export const GOALS = [
+  "faulty", // No allocation runs on a poor or refused client.
+  "near", // At least half of the group runs in the target's zone.
+  "far", // At most three quarters do.
+  "rank", // Each allocation has the best rank that its affinities tell apart.
+] as const;
+export type Goal = (typeof GOALS)[number];
+
+/** Any other goal evens a group out, which is never urgent. */
+export function seeksBetterRank(goal: Goal): boolean {
+  return goal === "faulty" || goal === "near" || goal === "rank";
+}
+
+/** A leader of release 0.13 drops the field, and a later one might have other goals. */
 const goal = lenient(stringEnum(GOALS));
 
 /** Describes an allocation that is being moved off its node. */

@@ -4,31 +4,17 @@
  * own traffic worsens its new node's rank. For a move to the other side, that side's clients count as the better ones.
  * Moves to the far side have separate limits.
  */
-import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { FollowAttempt } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
-import { RANK, type RankedClient, type RankScope, type Side, SIDES } from "../ranks/rank.js";
+import { RANK, type RankedClient, type Side, SIDES } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { Candidate } from "./candidates.js";
+import type { Candidate, FollowedJob } from "./candidates.js";
 import { countReachable, isSingle, policiesOf, type RankedAllocation, reachableClients } from "./follow-rules.js";
-import type { JobLayout } from "./own-rules.js";
 import { hasSideSpread, isGuarded } from "./sides.js";
-
-export interface FollowedJob extends JobLayout {
-  job: MovableJob;
-  /** The list includes the allocations that have ended. */
-  all: readonly GroupAllocation[];
-  allRanked: readonly RankedAllocation[];
-  clients: readonly RankedClient[];
-  scopeOf: (policy: string) => RankScope;
-  /** Returns undefined while the policy or its target cannot be read. */
-  targetOf: (policy: string) => TargetState | undefined;
-  nowMs: number;
-}
 
 type Streak = NonNullable<FollowAttempt["streak"]>;
 

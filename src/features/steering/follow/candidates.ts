@@ -1,12 +1,27 @@
 /** Applies the rule of goals.ts to a job: which allocations would gain from a move, and on which clients. It does no I/O. */
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
+import { type Goal, GOALS } from "../ledger.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import { isGood, RANK, type RankedClient, type RankScope } from "../ranks/rank.js";
-import type { FollowedJob } from "./attempts.js";
+import type { TargetState } from "../ranks/target-moves.js";
 import { alternatives, betterClients, isSingle, type RankedAllocation, reachableClients } from "./follow-rules.js";
-import { countOn, gainOf, type Goal, GOALS, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
-import { createRuleCheck } from "./own-rules.js";
+import { countOn, gainOf, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
+import { createRuleCheck, type JobLayout } from "./own-rules.js";
 import { surplusSide } from "./sides.js";
+
+export interface FollowedJob extends JobLayout {
+  job: MovableJob;
+  /** The list includes the allocations that have ended. */
+  all: readonly GroupAllocation[];
+  allRanked: readonly RankedAllocation[];
+  clients: readonly RankedClient[];
+  scopeOf: (policy: string) => RankScope;
+  /** Returns undefined while the policy or its target cannot be read. */
+  targetOf: (policy: string) => TargetState | undefined;
+  nowMs: number;
+}
 
 /** An allocation that falls short of a goal. It can be a candidate for several. */
 export interface Candidate extends RankedAllocation {

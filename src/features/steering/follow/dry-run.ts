@@ -7,7 +7,7 @@ import type { AllocationMove, DryRunRecord } from "../ledger.js";
 import { actionOf } from "../moves/move-step.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
-import type { FollowedJob } from "./attempts.js";
+import type { FollowedJob } from "./candidates.js";
 import type { RankedAllocation } from "./follow-rules.js";
 
 /** These limits keep the ledger far below the size limit of a KV value. */

@@ -3,22 +3,9 @@
  * above it, and its goal is the highest one that it improves. It does no I/O.
  */
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import type { Goal } from "../ledger.js";
 import { isClearlyWorse, isGood, policyOfAttribute, RANK, type RankedClient, type Side } from "../ranks/rank.js";
 import { hasSideSpread, renderedBlocksOf, surplusOn } from "./sides.js";
-
-/** The most important goal comes first. The ledger stores these names. */
-export const GOALS = [
-  "faulty", // No allocation runs on a poor or refused client.
-  "near", // At least half of the group runs in the target's zone.
-  "far", // At most three quarters do.
-  "rank", // Each allocation has the best rank that its affinities tell apart.
-] as const;
-export type Goal = (typeof GOALS)[number];
-
-/** Any other goal evens a group out, which is never urgent. */
-export function seeksBetterRank(goal: Goal): boolean {
-  return goal === "faulty" || goal === "near" || goal === "rank";
-}
 
 /** Says where a group runs. */
 export interface Layout {

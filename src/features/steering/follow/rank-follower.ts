@@ -11,11 +11,11 @@ import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
 import { MoveLimit } from "../moves/move-limit.js";
-import type { AllocationMove, DryRunRecord, FollowAttempt } from "../ledger.js";
+import { type AllocationMove, type DryRunRecord, type FollowAttempt, seeksBetterRank } from "../ledger.js";
 import type { RankedClient, RankScope } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
-import { type FollowedJob, lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
-import { type Candidate, candidatesOf } from "./candidates.js";
+import { lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
+import { type Candidate, candidatesOf, type FollowedJob } from "./candidates.js";
 import {
   countReachable,
   followingAllocations,
@@ -28,7 +28,6 @@ import {
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
 import { FarClients } from "./far-clients.js";
 import { FollowingJobs } from "./following-jobs.js";
-import { seeksBetterRank } from "./goals.js";
 import { JobClients } from "./job-clients.js";
 import { Room } from "./room.js";
 import {

@@ -9,13 +9,13 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { groupBy } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
+import { seeksBetterRank } from "../ledger.js";
 import { retainJobs } from "../moves/job-turns.js";
 import type { Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate } from "./candidates.js";
-import { seeksBetterRank } from "./goals.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */
@@ -71,6 +71,8 @@ export class Waits {
       jobId: name.jobId,
       allocationId: candidate.allocation.id,
       goal: candidate.goal,
+      policy: candidate.policy,
+      isOnFaultyNode: candidate.isOnFaultyNode,
       reason: state.name === "counting" ? reason : { code: state.name },
     }));
     return groupBy(stays, ({ allocationId }) => allocationId).map(

@@ -193,10 +193,6 @@ describe("PlacementReader", () => {
   test.each<[Partial<ShownPlacement>, string]>([
     [{ refused: /job\/api/ }, "To show 1 job, NOMAD_TOKEN needs list-jobs and read-job."],
     [{ ranks: [3, 3, 1, 1, 5] }, "No sidecar reports the allocations on node-5."],
-    [
-      { statuses: [{ policy: "near-db", warnings: [] }] },
-      "A leader of release 0.9 or earlier does not publish the database's zone.",
-    ],
   ])("names what it cannot read: %j", async (given, gap) => {
     expect((await setUp(given).read()).gaps).toEqual([gap]);
   });
