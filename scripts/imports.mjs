@@ -52,6 +52,7 @@ const LAYERS = [
   "features/steering/health/",
   "features/steering/round/",
   "features/steering/ledger.ts",
+  "features/steering/update-guard.ts",
   "features/steering/client-cache.ts",
   "features/pinned-workloads/",
   "features/placement/",

@@ -7,6 +7,7 @@ import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { steeringCalls, type NomadSteering } from "../../src/agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
+import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
@@ -23,6 +24,7 @@ import type { NodeCondition } from "../../src/features/steering/round/node-condi
 import { readLedger } from "../../src/features/steering/ledger.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { KvStore } from "./kv-store.js";
+import { guardOf } from "./stuck-jobs.js";
 import { VirtualTime } from "./virtual-time.js";
 
 export interface ModelAllocation {
@@ -87,6 +89,9 @@ export class EligibilityModel {
   areWritesBehind = false;
   readonly pause = { isPaused: false, allowsMoves: async (): Promise<boolean> => !this.pause.isPaused };
   mayReadServices = true;
+  /** The stuck jobs, or the error with which their check fails. */
+  stuckJobs: StuckJob[] | NomadError = [];
+  readonly guard = guardOf(this, this.time);
   /** The Consul agents of these nodes have died. */
   readonly deadAgents = new Set<string>();
   /** The Consul nodes that have a check with a warning. */
@@ -117,6 +122,7 @@ export class EligibilityModel {
       this.clients.set(client.id, {
         ...client,
         ...state,
+        name: `node-${n}`,
         properties: new Map(),
         pool: "default",
         datacenter: "dc1",
@@ -188,6 +194,7 @@ export class EligibilityModel {
     const ended = new RoundLoop({
       metrics: this.#metrics,
       mode,
+      guard: this.guard,
       consul: {
         kvGet: (key) => consul(() => this.kv.kvGet(key)),
         kvPut: (key, value, options) => consul(() => this.kv.kvPut(key, value, options)),

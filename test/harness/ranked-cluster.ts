@@ -2,7 +2,8 @@
 import { Registry } from "prom-client";
 import type { ConsulApi, ConsulError, ServiceInstance } from "../../src/agents/consul/api.js";
 import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
-import { type FailedUpdate, userJobCalls } from "../../src/agents/nomad/user-jobs.js";
+import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
+import { userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { ClientDetails } from "../../src/agents/nomad/admin/clients.js";
 import type { NomadError, NomadNode } from "../../src/agents/nomad/api.js";
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
@@ -17,6 +18,7 @@ import { rankKey, sideKey } from "../../src/features/steering/ranks/rank.js";
 import { RankKeeper, type RankKeeperDeps } from "../../src/features/steering/ranks/rank-keeper.js";
 import { policyBytesKey, policyHash, policyNameKey, signStoredPolicy } from "../../src/policy/stored-policy.js";
 import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
+import { guardOf } from "./stuck-jobs.js";
 import { KvStore } from "./kv-store.js";
 import { linkReportAbout } from "./links.js";
 import { bareView, fullView, unobserved } from "./node-views.js";
@@ -77,7 +79,8 @@ export class RankedCluster {
   /** The addresses of every DNS name, or an error code. */
   dnsAnswer: string[] | string = "ENOTFOUND";
   catalogError: ConsulError | undefined;
-  failedUpdates: FailedUpdate[] = [];
+  /** The stuck jobs, or the error with which their check fails. */
+  stuckJobs: StuckJob[] | NomadError = [];
   /** The allocations of users' jobs, in the format of Nomad's JSON API. */
   allocations: { JobID: string; ClientStatus: string }[] = [];
   /** A replacement for the round trips of zones that are 10 ms apart. */
@@ -147,12 +150,12 @@ export class RankedCluster {
       names,
       policies: new NamedPolicies({ stored: storedRecordsInConsul(kv), wasm: {} }),
       clusterPolicy: undefined,
+      guard: guardOf(this, clock),
       failingClients: new FailingClients({ nomad: this.#jobs(), clock }),
       metadata: new ClientMetadata({ nomad: this.#nomad(), clock }),
       consul: Object.assign(kv, catalog),
       nomad: { clientDetails: async (id) => detailsOf(this.hosts.find(({ name }) => name === id) as Host) },
       userJobs: {
-        failedUpdates: async () => this.failedUpdates,
         clientsOutside: async () => this.hosts.filter(({ isDown }) => isDown).map(({ name }) => name),
         serviceInstances: async () =>
           databases().map(({ name, tags = [] }) => ({ clientId: name, datacenter: "dc1", tags })),

@@ -15,45 +15,12 @@ const NOT_FINISHED = 'Status != "dead" or Type == "service"';
 export type NomadUserJobs = ReturnType<typeof userJobCalls>;
 export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
 
-export interface FailedUpdate extends JobName {
-  pool: string;
-  /** A name can contain the wildcard `*`. */
-  datacenters: readonly string[];
-}
-
 /** The default namespace is `*`, which stands for all. */
 type JobListOptions = NomadCallOptions & { namespace?: string };
 
 export function userJobCalls(send: SendNomadCall) {
-  /** Calls `visit` for each job that is neither stopped nor finished. A job that is purged meanwhile is skipped. */
-  const forEachJob = async (
-    filter: string,
-    { namespace = "*", ...options }: JobListOptions,
-    visit: (name: JobName) => Promise<void>,
-  ) => {
-    const decode = (value: unknown) => jobNames(value, canRunAgain);
-    const names = await send({ ...JOB_LIST, query: { namespace, filter } }, decode, options);
-    await forEachConcurrently(names, MAX_CONCURRENT_READS, (name) => undefinedOnError("not-found", visit(name)));
-  };
   const callFor = ({ jobId, namespace }: JobName, part = "") => jobRead("job", jobPath(jobId) + part, { namespace });
   return {
-    /**
-     * Lists the system jobs whose current version has failed to deploy, and that still have good allocations of an
-     * earlier one. System jobs have deployments since Nomad 1.11.
-     */
-    failedUpdates: async (options: NomadCallOptions): Promise<FailedUpdate[]> => {
-      const found: FailedUpdate[] = [];
-      await forEachJob('Type == "system"', options, async (name) => {
-        const failedVersion = await send(callFor(name, "/deployment"), decodeFailedVersion, options);
-        if (failedVersion === undefined) return;
-        // After a revert or a correction, the latest deployment can still be the failed one.
-        const { version, ...reach } = await send(callFor(name), systemJob.read, options);
-        if (version !== failedVersion) return;
-        const good = await send(callFor(name, "/allocations"), decodeGoodVersions, options);
-        if (good.some((one) => one < version)) found.push({ ...name, ...reach });
-      });
-      return found;
-    },
     /** Lists the failed allocations of service jobs that Nomad has not collected yet. */
     failedAllocations: (options: NomadCallOptions) => {
       const query = {
@@ -70,12 +37,15 @@ export function userJobCalls(send: SendNomadCall) {
     /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It passes every job to `onJob`. */
     jobsNaming: async (
       attribute: string,
-      options: JobListOptions,
+      { namespace = "*", ...options }: JobListOptions,
       onJob?: (name: JobName, job: json.JsonObject) => void,
     ): Promise<JobName[]> => {
       const found: JobName[] = [];
-      await forEachJob(NOT_FINISHED, options, async (name) => {
-        const job = await send(callFor(name), json.anyObject.read, options);
+      const decode = (value: unknown) => jobNames(value, canRunAgain);
+      const names = await send({ ...JOB_LIST, query: { namespace, filter: NOT_FINISHED } }, decode, options);
+      await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
+        const job = await undefinedOnError("not-found", send(callFor(name), json.anyObject.read, options));
+        if (job === undefined) return;
         if (JSON.stringify(job).includes(attribute)) found.push(name);
         onJob?.(name, job);
       });
@@ -120,12 +90,6 @@ function decodeRevisions(value: unknown) {
   return jobs.filter(canRunAgain).map((job) => revision.read(job));
 }
 
-const jobVersion = json.property("JobVersion", json.count);
-
-function decodeFailedVersion(value: unknown): number | undefined {
-  return json.anyObject.read(value ?? {})["Status"] === "failed" ? jobVersion.read(value) : undefined;
-}
-
 const ids = json.array(json.property("ID", json.text));
 
 const deploymentGroups = json.property(
@@ -147,24 +111,6 @@ function decodeUnpromotedCanaries(value: unknown) {
       canaries.wanted > 0 && !isPromoted ? [[name, canaries] as const] : [],
     ),
   );
-}
-
-const systemJob = json.object({
-  version: json.at("Version", json.count),
-  pool: json.at("NodePool", json.text),
-  datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
-});
-
-const allocationHealth = json.object({
-  version: json.at("JobVersion", json.count),
-  isWanted: json.at("DesiredStatus", json.equals("run")),
-  isRunning: json.at("ClientStatus", json.equals("running")),
-  isUnhealthy: json.at("DeploymentStatus.Healthy", json.equals(false)),
-});
-
-function decodeGoodVersions(value: unknown): number[] {
-  const all = json.array(allocationHealth).read(value);
-  return all.filter((one) => one.isWanted && one.isRunning && !one.isUnhealthy).map(({ version }) => version);
 }
 
 const failedAllocation = json.object({

@@ -30,3 +30,11 @@ function roundForDisplay(value: number): number {
 export function listText(names: readonly string[]): string {
   return names.length <= 2 ? names.join(" and ") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
+
+const MAX_NAMES = 5;
+
+/** Works like listText(), for a list that can have a thousand names. */
+export function someNames(names: readonly string[]): string {
+  if (names.length <= MAX_NAMES + 1) return listText(names);
+  return listText([...names.slice(0, MAX_NAMES), `${names.length - MAX_NAMES} more`]);
+}

@@ -23,6 +23,7 @@ import { DependentJobs } from "./moves/dependent-jobs.js";
 import { RANKED_JOB_DOCUMENT } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
+import { UpdateGuard } from "./update-guard.js";
 
 export type Steering = Feature & SteeringReports;
 
@@ -42,7 +43,9 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
   const metrics = createSteeringMetrics(runtime.metrics.registry);
   const metadata = new ClientMetadata({ nomad, clock });
+  const guard = new UpdateGuard({ stuckJobs: nomad.stuckJobs, clock });
   const ranks = new RankKeeper({
+    guard,
     names: settings.rankedPolicies,
     policies: new NamedPolicies({ stored: storedRecordsInConsul(consul), wasm }),
     clusterPolicy,
@@ -82,6 +85,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
   });
   const rounds = new RoundLoop({
     metrics,
+    guard,
     mode: settings.eligibility,
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
     consul,
@@ -104,7 +108,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const loops: Loops = {
     eligibility: (signal) => rounds.run(signal),
     ranks: (signal) => ranks.run(signal),
-    ...noticeLoops(core, placement, { ranks, follower, rounds, health, leads }),
+    ...noticeLoops(core, placement, { ranks, follower, rounds, guard, health, leads }),
   };
   const jobReader = new SharedJobReader({ ...nomad, health, dependents, clock });
   return {

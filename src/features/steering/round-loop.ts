@@ -16,10 +16,12 @@ import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } 
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
 import type { Stay } from "./moves/stay.js";
+import type { UpdateGuard } from "./update-guard.js";
 
 export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   mode: Exclude<EligibilityMode, "stopping">;
   follower?: RankFollower | undefined;
+  guard: Pick<UpdateGuard, "check">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   metrics: Pick<SteeringMetrics, "setStays">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
@@ -90,7 +92,10 @@ export class RoundLoop {
     await this.#makeAllNodesEligible();
   }
 
-  /** Makes all nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. */
+  /**
+   * Makes the nodes eligible again at shutdown, because no other sidecar with placement may be left to do it. A held
+   * client stays in the ledger, for the next leader or for `hypercore uninstall`.
+   */
   async #makeAllNodesEligible(): Promise<void> {
     const signal = AbortSignal.timeout(SHUTDOWN_TIMEOUT_MS);
     try {

@@ -1,4 +1,5 @@
 /** Builds the parts that measure this node, sign its records and write them to Consul and Nomad. */
+import { holdsOn } from "../../agents/nomad/steering/stuck-job.js";
 import { hostname } from "node:os";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import { consulSettingsFrom } from "../../agents/consul/settings.js";
@@ -185,6 +186,10 @@ export function createPublishing(
         clock,
         random,
         get: async (nodeId, signal) => (await nomad.node(nodeId, { signal, stale: true })).meta,
+        holdsOn: async (nodeId, signal) => {
+          const stuck = await nomad.stuckJobs({ signal });
+          return stuck.length === 0 ? [] : holdsOn([await nomad.steering.client(nodeId, { signal })], stuck);
+        },
         set: nomad.setNodeMeta,
         self,
         diagnosis,

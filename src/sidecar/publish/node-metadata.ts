@@ -5,8 +5,8 @@
  * The keys begin with `unique.`, or else each value would create a computed node class in Nomad's schedulers. The units
  * are milliseconds, percent and US dollars per 10^9 bytes. An unknown value has no key.
  *
- * Each write makes Nomad evaluate jobs, which can carry a system job's failed update to another node. So at the publish
- * interval the writer only compares, and repairs what is lost or has drifted.
+ * Each write makes Nomad evaluate jobs. So at the publish interval the writer only compares, and repairs what is lost or
+ * has drifted. It changes nothing while a stuck job holds the client.
  */
 import { knownPrice } from "../../beacon/records/prices.js";
 import type { NetworkState } from "../../beacon/records/consul-documents.js";
@@ -17,6 +17,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Self } from "../self/self.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
 import type { NodeMeta, NomadCallOptions } from "../../agents/nomad/api.js";
+import { type Hold, holdText } from "../../agents/nomad/steering/stuck-job.js";
 import { beaconChangeDetector, type Deadband, sideOutsideDeadband } from "./significance.js";
 import { TokenBucket } from "../../runtime/limits/token-bucket.js";
 import { ThrottledWriter, type WriteOutcome } from "./throttled-writer.js";
@@ -37,9 +38,16 @@ class NoNomadNodeError extends Error {
   readonly code = "no-nomad-node";
 }
 
+class HeldClientError extends Error {
+  override readonly name = "HeldClientError";
+  readonly code = "held-client";
+}
+
 export interface NodeMetadataWriterDeps {
   /** Reads a client's metadata from Nomad's servers. Rejects with NomadError. */
   get: (nodeId: string, signal: AbortSignal) => Promise<ReadonlyMap<string, string>>;
+  /** Rejects with NomadError. */
+  holdsOn: (nodeId: string, signal: AbortSignal) => Promise<readonly Hold[]>;
   /** Rejects with NomadError. */
   set: (nodeId: string, meta: NodeMeta, options: NomadCallOptions) => Promise<void>;
   self: Pick<Self, "records" | "nomadNode"> & {
@@ -58,6 +66,8 @@ export class NodeMetadataWriter {
   /** Metadata was last sent to the Nomad client with this ID, so `remove` must clear it there. */
   #nodeId: string | undefined;
   #writtenState: NetworkState | undefined;
+  /** A hold can last for days, and every sidecar may be waiting, so each asks only once per publish interval. */
+  #heldUntilMs = -Infinity;
 
   constructor(private readonly deps: NodeMetadataWriterDeps) {
     const { writesPerS, writeBurst } = deps.self.cadence;
@@ -74,11 +84,11 @@ export class NodeMetadataWriter {
     });
   }
 
-  /** Deletes the metadata. Call it after the last `offer` has ended. Never rejects. */
+  /** Deletes the metadata, unless the client is held. Call it after the last `offer` has ended. Never rejects. */
   async remove(): Promise<void> {
     if (this.#nodeId === undefined) return;
     const none = Object.fromEntries(Object.keys(toNodeMeta(undefined)).map((key) => [key, null]));
-    await this.deps.set(this.#nodeId, none, { timeoutMs: WRITE_TIMEOUT_MS }).then(
+    await this.#write(this.#nodeId, none, AbortSignal.timeout(WRITE_TIMEOUT_MS)).then(
       () => this.deps.observer("removed"),
       (error: unknown) => this.deps.observer("failed", error),
     );
@@ -86,9 +96,9 @@ export class NodeMetadataWriter {
 
   /** Writes the newest values if a write is due. Never rejects. */
   async offer(signal: AbortSignal): Promise<void> {
-    const { get, set, self, diagnosis, observer } = this.deps;
+    const { get, self, diagnosis, clock, observer } = this.deps;
     const { records } = self;
-    if (records === undefined) return;
+    if (records === undefined || clock.monoMs() < this.#heldUntilMs) return;
     const beacon = withoutEstimatedLatency(records.beacon.record);
     const { publishIntervalMs, writesPerS, writeBurst } = self.cadence;
     this.#budget.setRate(writesPerS, writeBurst);
@@ -101,14 +111,24 @@ export class NodeMetadataWriter {
         const state = diagnosis.current?.state;
         const meta = toNodeMeta(beacon, state);
         isUnchanged = reason === "interval" && isShown(meta, await get(nodeId, signal));
-        // The signal does not abort this write, because an aborted write could still arrive after the removal.
-        if (!isUnchanged) await set(nodeId, meta, { timeoutMs: WRITE_TIMEOUT_MS });
+        if (!isUnchanged) await this.#write(nodeId, meta, signal);
         this.#writtenState = state;
       });
       observer(isUnchanged ? "unchanged" : outcome);
     } catch (error) {
       if (!signal.aborted) observer("failed", error);
     }
+  }
+
+  async #write(nodeId: string, meta: NodeMeta, signal: AbortSignal): Promise<void> {
+    const { holdsOn, set, self, clock } = this.deps;
+    const holds = await holdsOn(nodeId, signal);
+    if (holds.length > 0) {
+      this.#heldUntilMs = clock.monoMs() + self.cadence.publishIntervalMs;
+      throw new HeldClientError(holds.map(holdText).join(" "));
+    }
+    // The signal does not abort the write, because an aborted write could still arrive after the removal.
+    await set(nodeId, meta, { timeoutMs: WRITE_TIMEOUT_MS });
   }
 }
 

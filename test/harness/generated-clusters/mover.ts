@@ -52,6 +52,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const ended = new RoundLoop({
     metrics: { setStays: () => {} },
     mode: "off",
+    guard: { check: async () => [] },
     follower: new RankFollower({
       nomad,
       health,

@@ -54,6 +54,7 @@ export const isDraining = json.mapped(
 
 const client = json.object({
   ...listedClientFields,
+  name: json.at("Name", json.stringOrEmpty),
   attributes: json.at("Attributes", stringMap),
   properties: json.at("", json.mapped(json.anyObject, decodeClientProperties)),
   isDraining: json.at("", isDraining),

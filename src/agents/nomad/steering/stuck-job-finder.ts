@@ -1,4 +1,4 @@
-/** Finds the stuck jobs of all namespaces. If no update is under way, that takes two small lists. */
+/** Finds the stuck jobs of all namespaces. If no update is under way, that takes two small lists of jobs. */
 import * as json from "../../../base/json/json-fields.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { undefinedOnError } from "../../agent-error.js";
@@ -27,6 +27,8 @@ const MAX_ALLOCATIONS_BYTES = 128 * 1024 * 1024;
 export function stuckJobFinder({ send, serverVersions, requireAllNamespaces }: StuckJobFinderDeps): FindStuckJobs {
   /** The revisions that cannot become stuck. A job without deployments is never stable, and would be read each time. */
   let settled = new Set<string>();
+  /** A system job stays stuck until it or one of its allocations changes, and its list of allocations is large. */
+  let stuckSystemJobs = new Map<string, StuckJob>();
 
   const inspect = async (name: JobName, options: NomadCallOptions): Promise<StuckJob | "settled" | undefined> => {
     const callFor = (part: string) => jobRead("job", jobPath(name.jobId) + part, { namespace: name.namespace });
@@ -52,23 +54,36 @@ export function stuckJobFinder({ send, serverVersions, requireAllNamespaces }: S
     await requireAllNamespaces(options);
     const listed = await send({ ...JOB_LIST, query: { namespace: "*", filter: UNSTABLE_JOBS } }, jobs.read, options);
     settled = new Set(listed.map(revisionKey).filter((key) => settled.has(key)));
-    const open = listed.filter((job) => !settled.has(revisionKey(job)));
+    const stuck = new Map(listed.map((job) => [job, stuckSystemJobs.get(stateKey(job))]));
+    const open = listed.filter((job) => !settled.has(revisionKey(job)) && stuck.get(job) === undefined);
     const versions = open.some(({ isSystem }) => isSystem) ? await serverVersions(options) : [];
     const hasSystemDeployments = versions.some((version) => nomadHas("systemDeployments", version));
-    const stuck: StuckJob[] = [];
     await forEachConcurrently(open, MAX_CONCURRENT_READS, async (job) => {
       if (job.isSystem && !hasSystemDeployments) return;
       const result = await undefinedOnError("not-found", inspect(toJobName(job), options));
       if (result === "settled") settled.add(revisionKey(job));
-      else if (result !== undefined) stuck.push(result);
+      else stuck.set(job, result);
     });
-    return stuck.sort((a, b) => (jobKey(a) < jobKey(b) ? -1 : 1));
+    const found = [...stuck].flatMap(([job, result]) => (result === undefined ? [] : { job, result }));
+    stuckSystemJobs = new Map(
+      found.filter(({ job }) => job.isSystem).map(({ job, result }) => [stateKey(job), result]),
+    );
+    return found.map(({ result }) => result);
   };
 }
 
-const revisionKey = (job: JobName & { index: number }) => `${jobKey(job)}${job.index}`;
 const isSystem = json.at("Type", json.equals("system"));
-const jobs = json.array(json.object({ isSystem, index: json.at("JobModifyIndex", json.count), ...jobNameFields }));
+type ListedJob = ReturnType<typeof listedJob.read>;
+const listedJob = json.object({
+  isSystem,
+  index: json.at("JobModifyIndex", json.count),
+  /** The Raft index at which an allocation last appeared or changed its status. */
+  summaryIndex: json.at("JobSummary.ModifyIndex", json.count),
+  ...jobNameFields,
+});
+const jobs = json.array(listedJob);
+const revisionKey = (job: ListedJob) => `${jobKey(job)}${job.index}`;
+const stateKey = (job: ListedJob) => `${revisionKey(job)}/${job.summaryIndex}`;
 const clientIds = json.array(json.property("ID", json.text));
 
 const updatedJob = json.object({

@@ -3,6 +3,7 @@
  * I/O. A failed deployment is no evidence, because Nomad collects it within minutes.
  */
 import * as json from "../../../base/json/json-fields.js";
+import { someNames } from "../../../base/text/figure-text.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import type { JobName } from "../job-name.js";
 import type { GroupAllocation } from "./allocations.js";
@@ -29,6 +30,19 @@ export interface JobRevert extends JobName {
 export interface StuckJob extends JobRevert {
   /** A change of any of these clients makes Nomad evaluate the job. A datacenter can contain the wildcard `*`. */
   reach: { pool: string; datacenters: readonly string[] } | { clientIds: ReadonlySet<string> };
+}
+
+export interface HoldableClient {
+  id: string;
+  name: string;
+  pool: string;
+  datacenter: string;
+}
+
+/** IBRL changes nothing on the clients that a stuck job holds. */
+export interface Hold {
+  job: StuckJob;
+  clients: readonly HoldableClient[];
 }
 
 /**
@@ -68,12 +82,34 @@ export function canaryGroupsOf(job: json.JsonObject): string[] {
   return groupUpdates.read(job).flatMap(({ name, count, canaries }) => (count > 0 && canaries > 0 ? name : []));
 }
 
-/** IBRL changes nothing on a client that a stuck job holds. */
-export function holds({ reach }: StuckJob, client: { id: string; pool: string; datacenter: string }): boolean {
+/** Returns each job that holds any of these clients, with those that it holds. */
+export function holdsOn(clients: readonly HoldableClient[], jobs: readonly StuckJob[]): Hold[] {
+  return jobs
+    .map((job) => ({ job, clients: clients.filter((client) => reaches(job, client)) }))
+    .filter((hold) => hold.clients.length > 0);
+}
+
+export function heldIds(holds: readonly Hold[]): Set<string> {
+  return new Set(holds.flatMap(({ clients }) => clients.map(({ id }) => id)));
+}
+
+function reaches({ reach }: StuckJob, client: HoldableClient): boolean {
   if ("clientIds" in reach) return reach.clientIds.has(client.id);
   return (reach.pool === "all" || reach.pool === client.pool) && allowsDatacenter(reach.datacenters, client.datacenter);
 }
 
 export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string {
   return `nomad job revert -namespace=${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
+}
+
+/** Says why the clients stay as they are, and how to release them. */
+export function holdText(hold: Hold): string {
+  return (
+    "IBRL does not change held clients, because Nomad would then resume " +
+    `the failed or rejected update of the job ${hold.job.jobId}. ${releaseText(hold)}`
+  );
+}
+
+export function releaseText({ job, clients }: Hold): string {
+  return `To release ${someNames(clients.map(({ name }) => name).sort())}, run \`${revertCommand(job)}\`.`;
 }

@@ -37,6 +37,14 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     fix: "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove`.",
     resolvedText: "The clients' ranks are being updated again, or their placement policy is no longer in use.",
   }),
+  "clients-held": ({ names, count, since, reason: releases }) => ({
+    text: `${count === 1 ? "1 job holds" : `${count} jobs hold`} Nomad clients after a failed or rejected update: ${names}.`,
+    proof:
+      `IBRL has left those clients' ranks and eligibility as they are ${since}, ` +
+      "because a change would make Nomad resume the update.",
+    fix: `${releases} A corrected version of a job releases its clients too.`,
+    resolvedText: "Failed or rejected updates no longer keep IBRL from changing Nomad clients.",
+  }),
   "clients-waiting": ({ names, count, oldest, since }) => ({
     text: `${count === 1 ? "1 new Nomad client has" : `${count} new Nomad clients have`} no sidecar: ${names}.`,
     proof: `${oldest} has been waiting ${since}. A client without a sidecar is not measured.`,

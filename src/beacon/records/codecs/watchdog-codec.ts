@@ -30,6 +30,7 @@ export const NOTICE_KINDS = [
   "replacement-failed",
   "move-blocked",
   "ranks-frozen",
+  "clients-held",
   "clients-waiting",
   "sidecar-missing",
   "certificate-expiring",
@@ -39,6 +40,7 @@ export type NoticeKind = (typeof NOTICE_KINDS)[number];
 /**
  * `sinceMs` and `reason` belong to the first name. The reason can be empty. For a client, it is the ID of the sidecar's
  * allocation. For certificates, `sinceMs` is the first expiry, and the reason has the flags that replace them.
+ * For held clients, the names are those of the stuck jobs, and the reason says for each how to release its clients.
  */
 const noticeFields = { kind: text, ...namesFields, sinceMs: time, reason: text };
 export interface SignedNotice extends RecordOf<typeof noticeFields> {}

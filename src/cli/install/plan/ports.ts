@@ -1,5 +1,5 @@
 /** Finds the jobs and clients that need one of the sidecar's ports. */
-import { someNames } from "./some-names.js";
+import { someNames } from "../../../base/text/figure-text.js";
 import { SIDECAR_JOB } from "../names.js";
 import { otherJobs } from "./other-jobs.js";
 import type { Plan } from "./plan.js";

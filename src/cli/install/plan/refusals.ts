@@ -1,7 +1,7 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText } from "../../../base/text/figure-text.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { isOlderRelease } from "../../../base/text/version.js";
 import { parseLeaderLock } from "../../../features/placement/leader/leader-lock.js";
@@ -10,7 +10,6 @@ import { isPattern, matchesPattern } from "../../../features/steering/ranks/poli
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { CommandError } from "../../command/command-error.js";
 import { execAdvice } from "./agent-advice.js";
-import { someNames } from "./some-names.js";
 import { installedRelease, programOf, runsUploadOf } from "./installed.js";
 import { CONTROLLER_JOB, INSTALL_ID_META, SIDECAR_JOB } from "../names.js";
 import type { Upload } from "../program.js";

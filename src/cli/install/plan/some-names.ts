@@ -1,12 +1,5 @@
 /** Shortens the lists in the texts of `hypercore install`, which can name a thousand clients. */
-import { listText } from "../../../base/text/figure-text.js";
-
-const MAX_NAMES = 5;
-
-export function someNames(names: readonly string[]): string {
-  if (names.length <= MAX_NAMES + 1) return listText(names);
-  return listText([...names.slice(0, MAX_NAMES), `${names.length - MAX_NAMES} more`]);
-}
+import { someNames } from "../../../base/text/figure-text.js";
 
 /** Returns each reason once, with the names that have it. */
 export function byReason(entries: readonly { name: string; reason: string }[]): [reason: string, names: string][] {

@@ -6,7 +6,7 @@
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { Survey } from "../survey.js";
-import { someNames } from "./some-names.js";
+import { someNames } from "../../../base/text/figure-text.js";
 
 const MAX_CONCURRENT_READS = 8;
 

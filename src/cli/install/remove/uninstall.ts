@@ -8,7 +8,7 @@ import { systemClock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import { CommandError } from "../../command/command-error.js";
 import { deleteVolumes } from "../volumes/state-volumes.js";
-import { someNames } from "../plan/some-names.js";
+import { someNames } from "../../../base/text/figure-text.js";
 import { revokeAccess } from "../apply/access.js";
 import { deleteTaskVariables } from "../apply/secrets.js";
 import type { Connections } from "../connections.js";
@@ -42,7 +42,7 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
     );
   if (record === undefined) return undefined;
   const endsRanks = record.choices?.hasPlacement === true && otherPlacers.length === 0;
-  const failedUpdates = endsRanks ? await nomad.userJobs.failedUpdates({}) : [];
+  const failedUpdates = endsRanks ? await nomad.stuckJobs() : [];
   const othersFailed = failedUpdates.map(({ jobId }) => jobId).filter((jobId) => jobId !== SIDECAR_JOB);
   const refusals = [
     ...(endsRanks ? spawnedWorkloadRefusal(survey) : []),

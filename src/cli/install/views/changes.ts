@@ -7,7 +7,7 @@ import { selectClients } from "../plan/clients.js";
 import type { Plan } from "../plan/plan.js";
 import { FILE_ITEMS, nameOf, secretPath, settingOfFile, type Settings } from "../plan/settings.js";
 import type { Choices } from "../record.js";
-import { someNames } from "../plan/some-names.js";
+import { someNames } from "../../../base/text/figure-text.js";
 
 export function changeLines(plan: Plan): string[] {
   const before = plan.survey.record?.choices;

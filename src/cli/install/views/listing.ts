@@ -8,7 +8,7 @@ import { metricsTable } from "../../listings/metrics-table.js";
 import { joinLines } from "../../terminal/printable.js";
 import { nodeWarnings } from "../../faults/outages.js";
 import { verdictText } from "../../faults/status-line.js";
-import { someNames } from "../plan/some-names.js";
+import { someNames } from "../../../base/text/figure-text.js";
 
 /**
  * A node's latency is the median over its links. Just after the start, the only measured link can be that to a near

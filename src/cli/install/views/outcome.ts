@@ -1,5 +1,5 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
-import { listText } from "../../../base/text/figure-text.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import type { Problem } from "../apply/problems.js";
 import { isReverted, type Revert, type RevertResult } from "../apply/revert.js";
 import { type Stage, STAGES } from "../apply/stages.js";
@@ -11,7 +11,7 @@ import type { Leftover } from "../apply/end-placement.js";
 import type { Removal } from "../remove/uninstall.js";
 import { joinLines } from "../../terminal/printable.js";
 import { changeLines } from "./changes.js";
-import { byReason, someNames } from "../plan/some-names.js";
+import { byReason } from "../plan/some-names.js";
 import { sectionsText } from "./sections.js";
 
 const STAGE_TEXTS: Readonly<Record<Stage, string>> = {

@@ -2,7 +2,7 @@
  * Words the plan of `hypercore install`. It shows no file's content and no token. The plan of an update leaves out the
  * lines that describe the existing install too, but repeats every warning about the cluster.
  */
-import { listText } from "../../../base/text/figure-text.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import { storedCertificates } from "../../../features/watchdog/stored-certificates.js";
 import { installedRelease, runsUploadOf } from "../plan/installed.js";
 import { JOB_OF_ROLE, type TokenRole } from "../names.js";
@@ -14,7 +14,7 @@ import { pluralize } from "../../terminal/format-values.js";
 import { execAdvice, loopbackRisks } from "../plan/agent-advice.js";
 import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
-import { byReason, someNames } from "../plan/some-names.js";
+import { byReason } from "../plan/some-names.js";
 import { newClientLines, obstacleLines } from "./new-clients.js";
 import { interfaceRisks, otherRisks, portRisks, systemJobRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";

@@ -1,11 +1,10 @@
 /** Words the risks in the plan of `hypercore install`. */
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText } from "../../../base/text/figure-text.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import { SIDECAR_JOB } from "../names.js";
 import { clientsWithoutDeployments } from "../plan/clients.js";
 import { otherJobs } from "../plan/other-jobs.js";
 import type { Plan } from "../plan/plan.js";
-import { someNames } from "../plan/some-names.js";
 import { wayBackText } from "./outcome.js";
 
 export function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Plan) {

@@ -95,7 +95,7 @@ async function readStatus(stored: AwaitRanksDeps["stored"], awaited: AwaitedPoli
 function phaseOf(status: RankStatus | undefined, hash: string): Phase {
   if (status?.hash !== hash) return { name: "unread" };
   const { problem, targets, pendingClients = 0, warnings, hasMatch } = status;
-  if (problem !== undefined) return { name: "blocked", reason: problem };
+  if (problem !== undefined) return { name: status.isHeld ? "refused" : "blocked", reason: problem };
   const locating = targets?.find(({ isBeingLocated }) => isBeingLocated)?.problem;
   if (locating !== undefined) return { name: "locating", reason: locating };
   if (hasMatch === false)

@@ -61,8 +61,8 @@ export class FailureNotices {
       } else if (!notifier.isSender || (failure === undefined && isComplete)) {
         this.#tracked.delete(id);
       } else if (failure !== undefined) {
-        // The leader has already waited before it reports frozen ranks, and a second primary is urgent.
-        const change = notice.update("", failure.kind === "ranks-frozen");
+        // The leader has already waited before it reports these, and a second primary is urgent.
+        const change = notice.update("", failure.kind === "ranks-frozen" || failure.kind === "clients-held");
         if (change !== undefined) tracked.sent = this.#fire(failure, change.sinceMs, from);
       }
     }

@@ -7,13 +7,21 @@ import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
+import { holdText } from "../../../agents/nomad/steering/stuck-job.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round/round.js";
-import { clientsToRead, decideEligibility } from "./eligibility-rules.js";
+import type { UpdateGuard } from "../update-guard.js";
+import {
+  clientsToRead,
+  decideEligibility,
+  type EligibilityDecision,
+  type EligibilityInput,
+} from "./eligibility-rules.js";
 
 export interface EligibilityKeeperDeps {
   nomad: Pick<NomadSteering, "clients" | "client" | "setEligible">;
+  guard: Pick<UpdateGuard, "check">;
   clock: Pick<Clock, "nowMs">;
 }
 
@@ -25,6 +33,7 @@ export interface EligibilityOutcome {
 }
 
 const MAX_CONCURRENT_READS = 4;
+const UNCHECKED_REASON = "Nomad refuses to show whether a job has a failed update. The leader's log has the error.";
 
 export class EligibilityKeeper {
   constructor(private readonly deps: EligibilityKeeperDeps) {}
@@ -45,7 +54,8 @@ export class EligibilityKeeper {
       if (client !== undefined) clients.set(id, client);
     });
     const decidedAtMs = clock.nowMs();
-    const { notes, actions, calls, skipped } = decideEligibility({ ...known, listed, clients, nowMs: decidedAtMs });
+    const input = { ...known, listed, clients, held: new Map<string, string>(), nowMs: decidedAtMs };
+    const { notes, actions, calls, skipped } = await this.#decide(input, round);
     const result = await round.write({ ...ledger, notes }, actions);
     if (result === "unchanged" && calls.length === 0) return { hasLedgerChanged: false, skipped };
     // Repeating a call to Nomad does not change the ledger.
@@ -58,6 +68,17 @@ export class EligibilityKeeper {
     }
     round.confirmSoon();
     return { hasLedgerChanged: result === "written", skipped };
+  }
+
+  /** Decides again while a call concerns a held client, because another node can then take that one's place. */
+  async #decide(input: EligibilityInput, round: Round): Promise<EligibilityDecision> {
+    const decision = decideEligibility(input);
+    const changed = decision.calls.flatMap(({ clientId }) => input.clients.get(clientId) ?? []);
+    const holds = await unlessRefused(round, this.deps.guard.check(changed, round.signal));
+    const held =
+      holds?.flatMap((hold) => hold.clients.map(({ id }) => [id, holdText(hold)] as const)) ??
+      changed.map(({ id }) => [id, UNCHECKED_REASON] as const);
+    return held.length === 0 ? decision : this.#decide({ ...input, held: new Map([...input.held, ...held]) }, round);
   }
 }
 

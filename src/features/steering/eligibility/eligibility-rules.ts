@@ -26,6 +26,11 @@ export interface EligibilityInput {
    * refused to show it.
    */
   clients: ReadonlyMap<string, NomadClient>;
+  /**
+   * The clients that a stuck job holds, each with the reason. A return to eligibility would resume its update. And a
+   * half-updated system job would lose its allocation on an ineligible client at its next evaluation.
+   */
+  held: ReadonlyMap<string, string>;
 }
 
 export interface EligibilityDecision {
@@ -79,7 +84,8 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
   const nextNotes = () => [...transitions.values()].flatMap(({ note }) => note ?? []);
   for (const note of input.ledger.notes) {
     const isOverLimit = nextNotes().filter(keepsNodeIneligible).length >= keepLimit;
-    transitions.set(note, nextTransition(note, input, reasonToMakeEligible(note, input, isOverLimit)));
+    const next = nextTransition(note, input, reasonToMakeEligible(note, input, isOverLimit));
+    transitions.set(note, next.call !== undefined && input.held.has(note.clientId) ? { note } : next);
   }
   for (const host of nodesToMakeIneligible(input)) {
     const client = verifiedClient(host, input);
@@ -99,6 +105,11 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
     };
     if (!client.isEligible) {
       transitions.set(note, leaveToOperator(note, input, "An operator has made it ineligible."));
+      continue;
+    }
+    const hold = input.held.get(client.id);
+    if (hold !== undefined) {
+      skipped.push({ node: host.node, reason: hold });
       continue;
     }
     const notes = nextNotes();
@@ -159,7 +170,7 @@ function reasonPoolNeeds(
 /** Returns the entry of an ineligible node that is not bad, and whose release would let `client` become ineligible. */
 function entryToYield(client: ListedClient, notes: readonly LedgerEntry[], input: EligibilityInput, limit: number) {
   return input.ledger.notes.find((note) => {
-    const isUnchanged = note.phase === "ineligible" && notes.includes(note);
+    const isUnchanged = note.phase === "ineligible" && notes.includes(note) && !input.held.has(note.clientId);
     if (!isUnchanged || !input.clients.has(note.clientId) || !canYield(input.nodes.get(note.node))) return false;
     const remaining = notes.filter((other) => other !== note);
     const listed = input.listed.map((other) => (other.id === note.clientId ? { ...other, isEligible: true } : other));

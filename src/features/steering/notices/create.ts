@@ -9,6 +9,7 @@ import { MoveTracker } from "../moves/move-tracker.js";
 import { countByReason } from "../moves/stay.js";
 import type { RankKeeper } from "../ranks/rank-keeper.js";
 import type { RoundLoop } from "../round-loop.js";
+import type { UpdateGuard } from "../update-guard.js";
 import { LostPolicies } from "./lost-policies.js";
 import { NamespacePermissions } from "./namespace-permissions.js";
 import { NoticeKeeper } from "./notice-keeper.js";
@@ -19,12 +20,13 @@ export interface SteeringParts {
   ranks: Pick<RankKeeper, "status" | "inventory">;
   follower: Pick<RankFollower, "jobs" | "limit">;
   rounds: Pick<RoundLoop, "stays">;
+  guard: UpdateGuard;
   health: HealthReader;
   leads: () => string | undefined;
 }
 
 export function noticeLoops({ agents, settings, runtime }: Core, placement: Placement, parts: SteeringParts): Loops {
-  const { ranks, follower, rounds, health, leads } = parts;
+  const { ranks, follower, rounds, guard, health, leads } = parts;
   const { consul, consulHealth } = agents;
   const { lock } = placement;
   const { clock } = runtime;
@@ -39,6 +41,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
       userJobs: agents.nomad.userJobs,
       clock,
     }),
+    guard,
     moveLimit: () => follower.limit.value,
     stays: () => rounds.stays,
     rankStatus: () => ranks.status(),

@@ -27,8 +27,9 @@ export function reviewFrozenRanks(
     (policy) => findRankStatus(statuses, policy) !== undefined && lost.every((one) => one.policy !== policy),
   );
   const frozenRanks = provenPolicies.flatMap((policy) => {
-    const { problem, hasSecondPrimary } = findRankStatus(statuses, policy) ?? {};
-    if (problem === undefined) return [];
+    const { problem, hasSecondPrimary, isHeld } = findRankStatus(statuses, policy) ?? {};
+    // Held clients have a notice of their own.
+    if (problem === undefined || isHeld) return [];
     const known = before.frozenRanks.find((one) => one.policy === policy);
     const entry = { policy, reason: problem.slice(0, MAX_REASON_LENGTH), ...seenNow(known, WAIT_MS, nowMs) };
     if (!hasSecondPrimary) return entry;

@@ -5,9 +5,11 @@ import { readLedger } from "../ledger.js";
 import type { MoveTracker } from "../moves/move-tracker.js";
 import type { Stay } from "../moves/stay.js";
 import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
+import type { UpdateGuard } from "../update-guard.js";
 import { BlockedMoves, type BlockedMovesDeps } from "./blocked-moves.js";
 import { reviewFailedReplacements } from "./failed-replacements.js";
 import { reviewFrozenRanks } from "./frozen-ranks.js";
+import { reviewHoldingJobs } from "./held-clients.js";
 import type { LostPolicies } from "./lost-policies.js";
 import { noticesKey, readNotices, type StoredNotices } from "./stored-notices.js";
 
@@ -15,6 +17,7 @@ export interface NoticeKeeperDeps extends Omit<BlockedMovesDeps, "isFrozen"> {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   tracker: Pick<MoveTracker, "isReplaced">;
   lostPolicies: Pick<LostPolicies, "review">;
+  guard: Pick<UpdateGuard, "holds" | "stuckJobs">;
   stays: () => readonly Stay[];
   rankStatus: () => readonly RankStatus[];
   /** Returns the datacenter if this process was the placement leader at the last check, otherwise undefined. */
@@ -40,7 +43,7 @@ export class NoticeKeeper {
   }
 
   async #update(datacenter: string, blocked: BlockedMoves, signal: AbortSignal): Promise<void> {
-    const { consul, tracker, lostPolicies, stays, rankStatus, stillLeads, clock } = this.deps;
+    const { consul, tracker, lostPolicies, guard, stays, rankStatus, stillLeads, clock } = this.deps;
     const { notices: before, index } = await readNotices(consul, datacenter, { signal });
     const { ledger } = await readLedger(consul, datacenter, { signal });
     const nowMs = clock.nowMs();
@@ -48,6 +51,7 @@ export class NoticeKeeper {
     const notices: StoredNotices = {
       failedReplacements: await reviewFailedReplacements(before.failedReplacements, ledger, tracker, { nowMs, signal }),
       blockedMoves: await blocked.review(before.blockedMoves, stays(), ledger, signal),
+      holdingJobs: await reviewHoldingJobs(before.holdingJobs, guard, { nowMs, signal }),
       ...reviewFrozenRanks(before, rankStatus(), lost, nowMs),
     };
     if (!isDeepStrictEqual(notices, before) && (await stillLeads(signal)))

@@ -13,6 +13,7 @@ import { jobText } from "../moves/move-step.js";
 /** The limit of each list, which keeps the value small for the watchers that poll it. */
 export const MAX_ENTRIES = 200;
 export const MAX_REASON_LENGTH = 400;
+const MAX_RELEASES_LENGTH = 800;
 
 const timingFields = {
   sinceMs: json.time,
@@ -45,11 +46,15 @@ const frozenFields = {
   ...timingFields,
 };
 
+/** `reason` names the clients that the stuck job holds, and the command that releases them. */
+const holdingFields = { namespace: json.text, jobId: json.text, reason: json.string, ...timingFields };
+
 export type StoredNotices = RecordOf<typeof noticesFields>;
 const noticesFields = {
   failedReplacements: json.arrayOrEmpty(json.object(replacementFields)),
   blockedMoves: json.arrayOrEmpty(json.object(blockedFields)),
   frozenRanks: json.arrayOrEmpty(json.object(frozenFields)),
+  holdingJobs: json.arrayOrEmpty(json.object(holdingFields)),
   /** The policies whose ranks have been current at some time. */
   provenPolicies: json.arrayOrEmpty(json.text),
 };
@@ -75,12 +80,24 @@ export function seenNow(before: Timing | undefined, waitMs: number, nowMs: numbe
 }
 
 /** Returns one notice for each kind that has a due entry, in a form that a signed record can hold. */
-export function dueNotices({ failedReplacements, blockedMoves, frozenRanks }: StoredNotices): SignedNotice[] {
+export function dueNotices(notices: StoredNotices): SignedNotice[] {
+  const { failedReplacements, blockedMoves, frozenRanks, holdingJobs } = notices;
   return [
     ...summarize("replacement-failed", failedReplacements, jobText),
     ...summarize("move-blocked", blockedMoves, jobText),
     ...summarize("ranks-frozen", frozenRanks, ({ policy }) => policy),
+    ...summarize("clients-held", holdingJobs, jobText).map((notice) => ({
+      ...notice,
+      reason: releasesOf(holdingJobs),
+    })),
   ];
+}
+
+/** Each job needs its own command. A command is never cut short, because it could then name another version. */
+function releasesOf(entries: StoredNotices["holdingJobs"]): string {
+  const join = (all: string, { reason }: { reason: string }) =>
+    all.length + reason.length < MAX_RELEASES_LENGTH ? `${all} ${reason}`.trimStart() : all;
+  return sanitizeText(entries.filter(({ isDue }) => isDue).reduce(join, ""));
 }
 
 function summarize<Entry extends Timing & { reason?: string; secondPrimarySinceMs?: number }>(

@@ -5,6 +5,8 @@
  */
 import type { Logger } from "pino";
 import type { ConsulApi } from "../../../agents/consul/api.js";
+import { NomadError } from "../../../agents/nomad/api.js";
+import { heldIds, type Hold } from "../../../agents/nomad/steering/stuck-job.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { measuredLinks } from "../../../beacon/quality/links.js";
@@ -25,17 +27,19 @@ import { LOAN_KEY, loanMark } from "./loans/mark.js";
 import { MissingPolicyError, type NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { isGood, type RankedClient, rankKey, type RankScope, sideKey, WITHIN_EACH_POOL } from "./rank.js";
+import { statusWithHolds } from "./rank-holds.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
 import { TargetHistory } from "./target-history.js";
 import type { TargetState } from "./target-moves.js";
-import { UpdateGuard } from "./update-guard.js";
+import type { UpdateGuard } from "../update-guard.js";
 import { readWrittenPolicies } from "./policies/written-policies.js";
 
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */
 const MAX_VIEW_AGE_MS = 45_000;
+const NAME_ATTRIBUTE = "${node.unique.name}";
 const SHARED_POOL_WARNING =
   "Each Consul datacenter has its own best nodes, so the ranks do not choose between datacenters.";
 
@@ -45,10 +49,11 @@ export interface RankKeeperDeps {
   policies: Pick<NamedPolicies, "open" | "close" | "storedNames">;
   clusterPolicy: ClusterPolicy | undefined;
   metadata: ClientMetadata;
+  guard: Pick<UpdateGuard, "check">;
   failingClients: FailingClients;
   consul: Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete" | "serviceInstances" | "nodes" | "members" | "nodeEntry">;
   nomad: LoansDeps["nomad"];
-  userJobs: Pick<NomadUserJobs, "serviceInstances" | "clientsOutside" | "failedUpdates">;
+  userJobs: Pick<NomadUserJobs, "serviceInstances" | "clientsOutside">;
   /** Resolves with the nodes of this cluster, or with undefined during a Consul outage. */
   nodes: () => Promise<NodeView[] | undefined>;
   cache?: ClusterCache;
@@ -70,7 +75,6 @@ interface Term {
   /** The leader has ranked by these policies since the monotonic time `namesSinceMs`. */
   names: readonly string[];
   namesSinceMs: number;
-  guard: UpdateGuard;
   history: TargetHistory;
   hosts: HostKeeper;
   loans: Loans;
@@ -92,7 +96,9 @@ export class RankKeeper {
   /** The policies that the last round found neither stored nor shipped. */
   readonly #missing = new Set<string>();
   readonly #dns: DnsNames;
-  #view: Pick<RoundView, "atMs" | "clients" | "sites"> | undefined;
+  #view: Pick<RoundView, "atMs" | "clients" | "sites" | "loans"> | undefined;
+  /** The holds that kept changes of the last round waiting. */
+  #holds: readonly Hold[] = [];
   #status: readonly RankStatus[] | undefined;
 
   constructor(private readonly deps: RankKeeperDeps) {
@@ -107,8 +113,8 @@ export class RankKeeper {
   }
 
   /**
-   * Returns the clients, each with those of its ranks in Nomad that the last round confirmed. Returns undefined if this
-   * sidecar is not ranking, or its view is stale.
+   * Returns the clients, each with those of its ranks in Nomad that the last round confirmed. A held client has the
+   * ranks that it would have without the hold. Returns undefined if this sidecar is not ranking, or its view is stale.
    */
   current(): RankedClient[] | undefined {
     if (!this.#isViewFresh() || this.#ranks.size === 0 || this.deps.leads() === undefined) return undefined;
@@ -119,14 +125,26 @@ export class RankKeeper {
           return value === undefined ? [] : [[policy, value] as const];
         }),
       );
-    return this.#view?.clients.map((client) => ({
+    const heldClients = heldIds(this.#holds);
+    const asIfWritten = (client: RankedClient): RankedClient => ({
       ...client,
-      ...(client.loanEndsAtMs !== undefined && {
-        borrowedPolicies: [...client.ranks.keys()].filter((policy) => isGood(client.ranks.get(policy))),
-      }),
-      ranks: byPolicy((ranks) => ranks.rankForMoves(client)),
-      confirmedSides: byPolicy((ranks) => ranks.sideForMoves(client)),
-    }));
+      ranks: byPolicy(({ held }) => held.rankOf(client.id)),
+      sides: byPolicy(({ held }) => held.sideOf(client.id)),
+      loanEndsAtMs: this.#view?.loans.get(client.id)?.endsAtMs,
+    });
+    return this.#view?.clients.map((client) => {
+      const isHeld = heldClients.has(client.id);
+      const written = isHeld ? asIfWritten(client) : client;
+      return {
+        ...client,
+        ...(isHeld && { held: { ranks: client.ranks } }),
+        ...(client.loanEndsAtMs !== undefined && {
+          borrowedPolicies: [...client.ranks.keys()].filter((policy) => isGood(client.ranks.get(policy))),
+        }),
+        ranks: byPolicy((ranks) => ranks.rankForMoves(written)),
+        confirmedSides: byPolicy((ranks) => ranks.sideForMoves(written)),
+      };
+    });
   }
 
   scopeOf(policy: string): RankScope {
@@ -164,7 +182,6 @@ export class RankKeeper {
     this.#term ??= {
       names: [],
       namesSinceMs: clock.monoMs(),
-      guard: new UpdateGuard(this.deps),
       history: new TargetHistory({ dns: this.#dns, ...this.deps }),
       hosts: new HostKeeper(consul, stillLeads),
       loans: new Loans(this.deps),
@@ -202,7 +219,7 @@ export class RankKeeper {
     const status: RankStatus[] = [];
     this.#missing.clear();
     for (const name of names) status.push(await this.#rank(name, term, view, signal));
-    this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites };
+    this.#view = { atMs: view.atMs, clients: view.clients, sites: view.sites, loans: view.loans };
 
     // The servers might not show the last writes for a removed policy yet, or those of the previous leader.
     const isEarly = clock.monoMs() - term.namesSinceMs < WRITE_VISIBLE_AFTER_MS;
@@ -214,31 +231,45 @@ export class RankKeeper {
     this.#inventory = { known: [...stored, ...found, ...retired], readyClients };
     await written.store([...names, ...retired], entries);
 
-    const { warnings, ...failure } = await this.#apply(term, view, retired, signal);
+    const { warnings, ...failure } = await this.#apply(view, retired, signal);
     // A write that hangs, as in an election of Consul, must not delay the next round.
     void term.history.store(datacenter, signal);
     if (names.length === 0) term.hosts.forget();
     await view.hosts.store();
     const failingClients = this.deps.failingClients.marked();
-    const ranked = status.map((one) => ({
-      ...one,
-      ...(failingClients.length > 0 && { failingClients }),
-      warnings: [...one.warnings, ...warnings],
-    }));
+    const ranked = status
+      .map((one) => ({
+        ...one,
+        ...(failingClients.length > 0 && { failingClients }),
+        warnings: [...one.warnings, ...warnings],
+      }))
+      .map((one) => statusWithHolds(one, this.#ranks.get(one.policy), view.clients, this.#holds));
     return [...ranked, ...patterns].map((one) => ({ ...one, ...failure }));
   }
 
   /** Writes the ranks that differ, and returns the part of the status that all policies share. */
-  async #apply({ guard }: Term, view: RoundView, retired: readonly string[], signal: AbortSignal) {
-    const { names, metadata, failingClients } = this.deps;
+  async #apply(view: RoundView, retired: readonly string[], signal: AbortSignal) {
+    const { names, metadata, guard, failingClients } = this.deps;
     const { clients } = view;
     const changes = clients
       .filter(({ id }) => metadata.isReady(id))
       .flatMap((client) => this.#changeFor(client, retired, view) ?? []);
-    const { admitted, warnings } = await guard.admit(changes, signal);
+    const warnings = [...failingClients.warnings(), ...(metadata.isPoolShared(clients) ? [SHARED_POOL_WARNING] : [])];
+    const named = changes.map(({ client }) => ({
+      name: view.valuesOf(client.id)(NAME_ATTRIBUTE) ?? client.id,
+      ...client,
+    }));
+    try {
+      this.#holds = await guard.check(named, signal);
+    } catch (error) {
+      this.#holds = [];
+      // A failed round would restart the hold-down, and the problem would then come and go.
+      if (!(error instanceof NomadError) || signal.aborted || names.length === 0) throw error;
+      return { problem: `Cannot check the jobs of all namespaces for failed updates: ${error.message}`, warnings };
+    }
+    const held = heldIds(this.#holds);
+    const admitted = changes.filter(({ client }) => !held.has(client.id));
     await this.#write(admitted, signal);
-    warnings.push(...failingClients.warnings());
-    if (metadata.isPoolShared(clients)) warnings.push(SHARED_POOL_WARNING);
     const error = admitted.map(({ client }) => metadata.writeErrorOf(client.id)).find(Boolean);
     if (error === undefined) return { warnings };
     // If the leader only removes keys, there is no policy status that could report the error, so the round fails.

@@ -25,6 +25,8 @@ const rankStatus = json.object({
   problem: json.lenient(json.string),
   /** True if that reason is a second primary. */
   hasSecondPrimary: json.lenient(json.boolean),
+  /** True if that reason is that stuck jobs hold every client. */
+  isHeld: json.lenient(json.boolean),
   /** Each sentence names something that makes the ranks less useful. */
   warnings: json.mapped(json.lenient(json.validItems(json.string)), (warnings): readonly string[] => warnings ?? []),
 });

@@ -50,6 +50,11 @@ export interface RankedClient {
   borrowedPolicies?: readonly string[];
   /** The `sides` that the last round confirmed from the client's own measurements. Set only in the view for moves. */
   confirmedSides?: ReadonlyMap<string, Side>;
+  /**
+   * Present while a stuck job keeps a change of this client waiting, with the ranks that Nomad still shows. Set only in
+   * the view for moves, whose `ranks` and `confirmedSides` then have the true values.
+   */
+  held?: { ranks: ReadonlyMap<string, Rank> };
 }
 
 /** Says which clients the ranks of a policy compare with one another. */

@@ -5,6 +5,7 @@ import type { OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagn
 import { toNodeMeta, NodeMetadataWriter } from "../../../../src/sidecar/publish/node-metadata.js";
 import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import type { NodeMeta } from "../../../../src/agents/nomad/api.js";
+import { STUCK_SYSTEM_JOB } from "../../../harness/stuck-jobs.js";
 
 const BEACON: Beacon = {
   node: "node-1",
@@ -39,10 +40,18 @@ const ALL_GONE = Object.fromEntries(
 /** Offers one beacon per period, and returns what was written after each. */
 async function offerEach(
   beacons: readonly (Beacon | undefined)[],
-  { absent = false, broken = false, everyMs = 1_000, lostAt = -1, states = [] as (NetworkState | undefined)[] } = {},
+  {
+    absent = false,
+    broken = false,
+    everyMs = 1_000,
+    lostAt = -1,
+    held = { from: 0, to: 0 },
+    states = [] as (NetworkState | undefined)[],
+  } = {},
 ) {
   const written: [number, string, NodeMeta][] = [];
   const told: string[] = [];
+  const checkedAt: number[] = [];
   const ending = new AbortController();
   let at = 0;
   const metadata = new NodeMetadataWriter({
@@ -50,6 +59,11 @@ async function offerEach(
       const [writtenAt = 0, , meta = {}] = written.at(-1) ?? [];
       const kept = writtenAt < lostAt && lostAt <= at ? [] : Object.entries(meta);
       return new Map(kept.flatMap(([key, value]) => (value === null ? [] : [[key, value]])));
+    },
+    holdsOn: async () => {
+      checkedAt.push(at);
+      const client = { id: "n1", name: "node-1", pool: "default", datacenter: "dc1" };
+      return held.from <= at && at < held.to ? [{ job: STUCK_SYSTEM_JOB, clients: [client] }] : [];
     },
     set: (id, meta) => {
       if (broken) return Promise.reject(new Error("no"));
@@ -75,7 +89,7 @@ async function offerEach(
     observer: (outcome) => told.push(outcome),
   });
   for (; at < beacons.length; at += 1) await metadata.offer(ending.signal);
-  return { metadata, written, told };
+  return { metadata, written, told, checkedAt };
 }
 
 describe("NodeMetadataWriter", () => {
@@ -97,6 +111,18 @@ describe("NodeMetadataWriter", () => {
     ]);
     expect(toNodeMeta({ ...BEACON, isDefaultPrice: true })).toEqual({ ...values, "unique.ibrl.price_set": "false" });
     expect(toNodeMeta(undefined)).toEqual(ALL_GONE);
+  });
+
+  test("writes nothing to a held client, and asks again once per publish interval", async () => {
+    const beacons = Array.from({ length: 400 }, () => BEACON);
+    const { written, checkedAt } = await offerEach(beacons, { held: { from: 0, to: 250 } });
+    expect([written.map(([second]) => second), checkedAt]).toEqual([[300], [0, 100, 200, 300]]);
+  });
+
+  test("leaves its metadata on a held client at shutdown", async () => {
+    const { metadata, written } = await offerEach([BEACON], { held: { from: 1, to: Infinity } });
+    await metadata.remove();
+    expect(written).toHaveLength(1);
   });
 
   test("writes after 10 s outside the deadband, and at once for a new price", async () => {

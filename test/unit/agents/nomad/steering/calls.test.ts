@@ -23,6 +23,7 @@ describe("steeringCalls", () => {
     });
     const { nomad } = respondingWith({
       ...NODE,
+      Name: "host-1",
       Attributes: { "unique.consul.name": "node-1" },
       LastDrain: { StartedAt: "2026-01-01T00:00:00Z" },
       Events: [
@@ -38,6 +39,7 @@ describe("steeringCalls", () => {
     });
     expect(client).toEqual({
       id: "n1",
+      name: "host-1",
       isReady: true,
       isEligible: true,
       datacenter: "west",

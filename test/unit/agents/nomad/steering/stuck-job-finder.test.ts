@@ -12,9 +12,13 @@ const allocation = (NodeID: string, JobVersion: number, ClientStatus = "running"
   DesiredStatus: ClientStatus === "running" ? "run" : "stop",
 });
 
+const listOf = (Type: string, { JobModifyIndex = 70, ModifyIndex = 80 } = {}) => [
+  { ID: "web", Namespace: "shop", Type, JobModifyIndex, JobSummary: { ModifyIndex } },
+];
+
 function nomadWith(Type: string, { Canary = 1, serverVersion = "1.11.3" } = {}) {
   const responses: Record<string, unknown> = {
-    "/v1/jobs": [{ ID: "web", Namespace: "shop", Type, JobModifyIndex: 70 }],
+    "/v1/jobs": listOf(Type),
     "/v1/job/web": {
       Type,
       Version: 3,
@@ -78,10 +82,23 @@ describe("stuckJobFinder", () => {
     const { find, paths, responses } = nomadWith("service", { Canary: 0 });
     await find();
     await find();
-    responses["/v1/jobs"] = [{ ID: "web", Namespace: "shop", Type: "service", JobModifyIndex: 71 }];
+    responses["/v1/jobs"] = listOf("service", { JobModifyIndex: 71 });
     await find();
     expect(paths).toEqual(["/v1/jobs", "/v1/job/web", "/v1/jobs", "/v1/jobs", "/v1/job/web"]);
   });
+
+  test.each([[{ JobModifyIndex: 71 }], [{ ModifyIndex: 81 }]])(
+    "reads a stuck system job again only after the change %j",
+    async (change) => {
+      const { find, paths, responses } = nomadWith("system");
+      await find();
+      paths.length = 0;
+      expect([await find(), paths]).toMatchObject([[WEB], ["/v1/jobs"]]);
+      responses["/v1/job/web/allocations"] = [allocation("a", 3)];
+      responses["/v1/jobs"] = listOf("system", change);
+      expect(await find()).toEqual([]);
+    },
+  );
 
   test("notices that a deployment has failed since the last check", async () => {
     const { find, responses } = nomadWith("service");

@@ -1,5 +1,5 @@
 import {
-  holds,
+  holdsOn,
   type JobUpdate,
   revertCommand,
   versionToRevertTo,
@@ -59,7 +59,7 @@ describe("versionToRevertTo", () => {
   });
 });
 
-describe("holds", () => {
+describe("holdsOn", () => {
   test.each([
     [{ pool: "edge", datacenters: ["eu-*"] }, true],
     [{ pool: "all", datacenters: ["us-1", "eu-1"] }, true],
@@ -69,7 +69,8 @@ describe("holds", () => {
     [{ clientIds: new Set(["b"]) }, false],
   ])("with the reach %p is %p for client a of pool edge in eu-1", (reach, expected) => {
     const job = { namespace: "ops", jobId: "logs", revertTo: 0, reach };
-    expect(holds(job, { id: "a", pool: "edge", datacenter: "eu-1" })).toBe(expected);
+    const clients = [{ id: "a", name: "host-a", pool: "edge", datacenter: "eu-1" }];
+    expect(holdsOn(clients, [job])).toEqual(expected ? [{ job, clients }] : []);
   });
 });
 

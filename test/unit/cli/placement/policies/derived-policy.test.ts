@@ -17,6 +17,7 @@ import type { Instance } from "../../../../../src/features/placement/targets/ins
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { verifyStoredPolicy } from "../../../../../src/policy/stored-policy.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { STUCK_SYSTEM_JOB, stuckServiceOn } from "../../../../harness/stuck-jobs.js";
 
 const fileNear = (near: string) =>
   JSON.parse(Buffer.from(nearPolicy("near-pg", parseNear(near, {}))).toString()) as object;
@@ -214,8 +215,16 @@ describe("awaitRanks", () => {
     await expect(put(cluster, status, "x.pg")).rejects.toThrow("Its tags: a, b.");
     expect(await put(cluster, status, "a.pg")).toBe("1133");
     expect(await put(cluster, status, "b.pg")).toBe("3311");
-    cluster.failedUpdates = [{ namespace: "default", jobId: "logs", pool: "default", datacenters: ["*"] }];
-    await expect(put(cluster, status, "a.pg")).rejects.toThrow("failed update of the system job logs");
+  });
+
+  test("ends without the held clients, and fails only if all are held", async () => {
+    const cluster = twoZones();
+    const keeper = cluster.lead("near-*");
+    const status = () => keeper.status();
+    cluster.stuckJobs = [STUCK_SYSTEM_JOB];
+    await expect(put(cluster, status, "a.pg")).rejects.toThrow(/does not steer jobs yet.*nomad job revert .* logs 4/);
+    cluster.stuckJobs = [stuckServiceOn("node-2")];
+    expect(await put(cluster, status, "b.pg")).toBe("3-11");
   });
 
   test("fails at once if no client matches --among", async () => {

@@ -84,7 +84,7 @@ describe("FailureNotices", () => {
     });
   });
 
-  test.each(FAILURES.filter(({ id }) => id !== "ranks-frozen"))(
+  test.each(FAILURES.filter(({ id }) => id !== "ranks-frozen" && id !== "clients-held"))(
     "sends nothing for a short $id",
     async ({ failure }) => {
       const { live } = sidecar();

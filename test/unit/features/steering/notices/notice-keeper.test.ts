@@ -1,4 +1,5 @@
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
+import { holdsOn, type StuckJob } from "../../../../../src/agents/nomad/steering/stuck-job.js";
 import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
 import { LEVEL } from "../../../../../src/features/steering/health/health.js";
 import { type AllocationMove, encodeLedger } from "../../../../../src/features/steering/ledger.js";
@@ -9,6 +10,7 @@ import { dueNotices, readNotices } from "../../../../../src/features/steering/no
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { KvStore } from "../../../../harness/kv-store.js";
+import { STUCK_SYSTEM_JOB, stuckServiceOn } from "../../../../harness/stuck-jobs.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 
 const { signal } = new AbortController();
@@ -36,8 +38,11 @@ const SPLIT = { ranks: [{ policy: "near", problem: "two hosts", hasSecondPrimary
 interface World {
   stay?: StayReason;
   replacing?: AllocationMove[];
-  ranks?: { policy: string; problem?: string; hasSecondPrimary?: boolean }[];
+  ranks?: { policy: string; problem?: string; hasSecondPrimary?: boolean; isHeld?: boolean }[];
   lost?: string[];
+  stuck?: StuckJob[];
+  /** The numbers of the clients with a change that waits. */
+  waiting?: number[];
   isNomadDown?: boolean;
 }
 
@@ -48,7 +53,7 @@ function cluster() {
   /** Lets a new leader work for this long, and returns the notices that are due then. */
   const lead = async (
     minutes: number,
-    { stay, replacing, ranks = [{ policy: "near" }], lost = [], isNomadDown }: World = {},
+    { stay, replacing, ranks = [{ policy: "near" }], lost = [], stuck = [], waiting = [], isNomadDown }: World = {},
   ) => {
     await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
     const nomad = isNomadDown ? { job: unreachable, allocations: unreachable } : model.nomad();
@@ -59,6 +64,14 @@ function cluster() {
       moveLimit: () => 5,
       tracker: new MoveTracker({ nomad, health: model.health(), clock }),
       lostPolicies: { review: async () => lost.map((policy) => ({ policy, reason: "lost", sinceMs: 0, isDue: true })) },
+      guard: {
+        holds: () =>
+          holdsOn(
+            waiting.map((n) => model.client(n)),
+            stuck,
+          ),
+        stuckJobs: isNomadDown ? unreachable : async () => stuck,
+      },
       stays: () => (stay === undefined ? [] : [{ reason: stay, ...ALLOCATION }]),
       rankStatus: () => ranks.map((one) => ({ warnings: [], ...one })),
       leads: () => "dc1",
@@ -71,6 +84,27 @@ function cluster() {
 }
 
 describe("NoticeKeeper", () => {
+  test("reports held clients after two minutes, with each job's command, until the job is released", async () => {
+    const { consul, lead } = cluster();
+    const stuck = [STUCK_SYSTEM_JOB, stuckServiceOn("client-2")];
+    expect(await lead(10, { stuck })).toEqual([]);
+    expect(await lead(2, { stuck, waiting: [1, 2] })).toEqual([]);
+    expect(await lead(1, { stuck, waiting: [1, 2] })).toEqual(["clients-held ops/logs,shop"]);
+    expect(dueNotices((await readNotices(consul, "dc1")).notices)[0]?.reason).toBe(
+      "To release node-1 and node-2, run `nomad job revert -namespace=ops logs 4`. " +
+        "To release node-2, run `nomad job revert -namespace=default shop 7`.",
+    );
+    expect(await lead(1, { isNomadDown: true })).toEqual(["clients-held ops/logs,shop"]);
+    expect(await lead(1, { stuck: stuck.slice(1) })).toEqual(["clients-held shop"]);
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test("does not also report the ranks as frozen if all clients are held", async () => {
+    const { lead } = cluster();
+    await lead(1);
+    expect(await lead(20, { ranks: [{ policy: "near", problem: "held", isHeld: true }] })).toEqual([]);
+  });
+
   test("reports a failed replacement from three minutes until it serves, long after the ledger has dropped it", async () => {
     const { allocation, lead } = cluster();
     allocation.isLive = false;

@@ -2,6 +2,7 @@
 import { sideKey } from "../../../../../src/features/steering/ranks/rank.js";
 import type { RankKeeper } from "../../../../../src/features/steering/ranks/rank-keeper.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { STUCK_SYSTEM_JOB } from "../../../../harness/stuck-jobs.js";
 
 const [NEAR, COST] = ["near-db", "cost-optimized"];
 const zone = (name: string) => ({ zone: name, label: name });
@@ -129,10 +130,10 @@ describe("a client's side", () => {
       meta.delete(sideKey(NEAR));
       cluster.change(index, {});
     }
-    cluster.failedUpdates = [{ namespace: "ops", jobId: "logs", pool: "default", datacenters: ["*"] }];
+    cluster.stuckJobs = [STUCK_SYSTEM_JOB];
     cluster.lead(NEAR, COST);
     expect(await ranksAndSidesAfterMs(SETTLE_MS)).toBe("1133 ----");
-    cluster.failedUpdates = [];
+    cluster.stuckJobs = [];
     expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("1133 nnff");
   });
 
