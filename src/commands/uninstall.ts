@@ -40,9 +40,12 @@ export default class Uninstall extends PlainCommand {
       else this.log(`${removalText(removal, stdoutTableOptions().columns)}\n`);
       if (removal === undefined || flags["dry-run"]) return { schemaVersion: 1, removed: false, leftovers: [] };
       if (!flags.yes) await confirm("Go ahead?");
-      const leftovers = await removeInstall(connections, removal, (step) => this.logToStderr(step));
-      this.log(`IBRL is removed.${leftovers.length === 0 ? "" : `\n${leftoversText(leftovers)}`}`);
-      return { schemaVersion: 1, removed: true, leftovers };
+      const { isComplete, leftovers } = await removeInstall(connections, removal, (step) => this.logToStderr(step));
+      this.log(
+        isComplete ? "IBRL is removed." : "IBRL is stopped and its tokens are revoked, but a second run is needed.",
+      );
+      if (leftovers.length > 0) this.log(leftoversText(leftovers));
+      return { schemaVersion: 1, removed: isComplete, leftovers };
     });
   }
 }

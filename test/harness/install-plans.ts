@@ -68,6 +68,7 @@ export function surveyOf(more: Partial<Survey> = {}): Survey {
     knownObstacles: [],
     portUses: [],
     registeredJobs: [],
+    stuckJobs: [],
     foreignVolumes: [],
     otherInstall: [],
     itemsInUse: new Map(),

@@ -87,7 +87,7 @@ step("install: an update that crashes reaches one client, and is reverted with i
   // Consul has this port, which Nomad does not know. The command gives up on a crash sooner than on a slow start.
   const { code, stdout } = await lab.attempt("hypercore install --yes --http-port 8500 2>&1");
   expect(stdout).toMatch(
-    /is not complete[^]*The jobs and your saved install options were reverted.*\nThe sidecars are healthy again.\nWait two minutes/,
+    /is not complete[^]*The jobs and your saved install options were reverted.*\nThe sidecars are healthy again.\nFix the cause/,
   );
   expect(code).toBe(1);
   expect((await lab.sidecarIds()).filter((id) => sidecars.includes(id))).toHaveLength(1);

@@ -62,6 +62,8 @@ const storedRecord = json.versioned(
     /** The choices are absent after an uninstall that has kept the keys and the data in Consul. */
     choices: json.optional(json.object(choiceFields)),
     ...versionFields,
+    /** True if an uninstall has left the ranks and the eligibility of held clients to its next run. */
+    hasRanksLeft: json.optional(json.boolean),
     /** The install as it last worked. A run removes it once its own jobs work. */
     fallback: json.optional(json.object(fallbackFields)),
   }),

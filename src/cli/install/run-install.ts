@@ -1,5 +1,6 @@
 /** Takes `hypercore install` from its plan, through its question, to its result. */
 import { isDeepStrictEqual } from "node:util";
+import { holdText } from "../../agents/nomad/steering/stuck-job.js";
 import { listText } from "../../base/text/figure-text.js";
 import { createOperatorKey, defaultOperatorFile } from "../trust/operator-file.js";
 import { readCluster } from "../sources/consul-reader.js";
@@ -144,6 +145,7 @@ async function carryOut(
     changed: outcome.hasUploaded || !isDeepStrictEqual(after, before),
   };
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
+  for (const hold of outcome.holds) output.note(`warning: ${printable(holdText(hold))}`);
   if (outcome.problems.length > 0) {
     output.note(problemsText(outcome.problems, result.clients));
     const revert = outcome.isFailedUpdate

@@ -8,6 +8,7 @@ import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
 import type { PortUse, RegisteredJob } from "../../agents/nomad/admin/ports.js";
 import { nomadHas } from "../../agents/nomad/admin/versions.js";
+import type { StuckJob } from "../../agents/nomad/steering/stuck-job.js";
 import { decodeJobMeta, JOB_PREFIX } from "../../agents/nomad/job-meta.js";
 import { CHECK_ID } from "../../beacon/records/consul-documents.js";
 import type { PoolObstacle } from "../../features/placement/install/scope.js";
@@ -18,6 +19,7 @@ import { readInstances } from "../../sidecar/watch/catalog.js";
 import { CommandError } from "../command/command-error.js";
 import { readCluster } from "../sources/consul-reader.js";
 import type { Connections } from "./connections.js";
+import { readStuckJobs } from "./held-clients.js";
 import {
   CONTROLLER_JOB,
   INSTALL_ID_META,
@@ -47,6 +49,8 @@ export interface Survey extends Pick<
   knownObstacles: readonly PoolObstacle[];
   portUses: readonly PortUse[];
   registeredJobs: readonly RegisteredJob[];
+  /** The operator's jobs whose failed or rejected update a change of a client would resume. */
+  stuckJobs: readonly StuckJob[];
   /** IBRL's volumes that belong to another Nomad namespace. */
   foreignVolumes: readonly HostVolume[];
   /** The allocations of the sidecar job. */
@@ -119,6 +123,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     knownObstacles: (await readStoredScope(consul, datacenter, {}))?.scope?.knownObstacles ?? [],
     portUses: await nomad.portUses(),
     registeredJobs: await nomad.registeredJobs(),
+    stuckJobs: await readStuckJobs(connections),
     foreignVolumes: volumes.filter(
       (one) => one.namespace !== namespace && [STATE_VOLUME, PROGRAM_VOLUME].includes(one.name),
     ),

@@ -19,8 +19,6 @@ export interface RegisteredJob {
   datacenters: readonly string[];
   /** The static ports of all groups. */
   ports: readonly number[];
-  /** True for a running system job with a rolling update that Nomad would not revert. */
-  needsAutoRevert: boolean;
 }
 
 const MAX_CONCURRENT_READS = 8;
@@ -68,24 +66,19 @@ const networks = json.arrayOrEmpty(
   json.property("ReservedPorts", json.arrayOrEmpty(json.property("Value", json.count))),
 );
 const group = json.object({
-  maxParallel: json.at("Update.MaxParallel", json.withDefault(json.count, 0)),
-  hasAutoRevert: json.at("Update.AutoRevert", json.equals(true)),
   Networks: networks,
   // Older job files declare the network in a task's resources.
   Tasks: json.arrayOrEmpty(json.object({ networks: json.at("Resources.Networks", networks) })),
 });
 const registeredJob = json.mapped(
   json.object({
-    Type: json.stringOrEmpty,
-    Stop: json.equals(true),
     NodePool: json.stringOrEmpty,
     Datacenters: json.arrayOrEmpty(json.string),
     TaskGroups: json.arrayOrEmpty(group),
   }),
-  ({ Type, Stop, NodePool, Datacenters, TaskGroups }) => ({
+  ({ NodePool, Datacenters, TaskGroups }) => ({
     pool: NodePool || "default",
     datacenters: Datacenters,
     ports: TaskGroups.flatMap(({ Networks, Tasks }) => [...Networks, ...Tasks.flatMap((task) => task.networks)]).flat(),
-    needsAutoRevert: Type === "system" && !Stop && TaskGroups.some((one) => one.maxParallel > 0 && !one.hasAutoRevert),
   }),
 );

@@ -47,12 +47,13 @@ export interface Hold {
 
 /**
  * Returns the version to revert a stuck job to, or undefined if the job is not stuck. That is the oldest version that
- * still runs, because no later one has replaced all of its allocations.
+ * still runs, because no later one has replaced all of its allocations. An unhealthy allocation does not count: it is
+ * what a revert has yet to replace.
  */
 export function versionToRevertTo(update: JobUpdate, isReady: (clientId: string) => boolean): number | undefined {
-  const older = update.allocations.filter(
-    (one) => one.jobVersion < update.version && one.isLive && one.status === "running" && isReady(one.clientId),
-  );
+  const older = update.allocations
+    .filter(({ jobVersion, wasHealthy }) => jobVersion < update.version && wasHealthy !== false)
+    .filter(({ isLive, status, clientId }) => isLive && status === "running" && isReady(clientId));
   if (older.length === 0 || !hasStalled(update)) return undefined;
   return older.reduce((oldest, { jobVersion }) => Math.min(oldest, jobVersion), update.version);
 }

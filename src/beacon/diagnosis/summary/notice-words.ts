@@ -42,7 +42,7 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     proof:
       `IBRL has left those clients' ranks and eligibility as they are ${since}, ` +
       "because a change would make Nomad resume the update.",
-    fix: `${releases} A corrected version of a job releases its clients too.`,
+    fix: `${releases} Completing the update releases the clients too.`,
     resolvedText: "Failed or rejected updates no longer keep IBRL from changing Nomad clients.",
   }),
   "clients-waiting": ({ names, count, oldest, since }) => ({

@@ -3,10 +3,13 @@
  * was interrupted anywhere.
  */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
+import { holdText } from "../../../agents/nomad/steering/stuck-job.js";
 import { storeSkippedNodes, storeUnattendedScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
+import { CommandError } from "../../command/command-error.js";
 import { consulAdvice } from "../plan/agent-advice.js";
 import type { Connections } from "../connections.js";
+import { HeldClients } from "../held-clients.js";
 import { CONTROLLER_JOB } from "../names.js";
 import { type JobFiles, jobFilesOf } from "../plan/job-files.js";
 import { type Plan, trustOf } from "../plan/plan.js";
@@ -45,7 +48,7 @@ export async function applyPlan(connections: Connections, plan: Plan, options: A
   const tokens = await grantAccess(connections, plan);
   await storeSecrets(nomad, plan, tokens);
   const jobs = jobFilesOf(plan, [...plan.choices.downloads, ...uploads]);
-  const { rollout, supply } = createRollout(connections, plan, options, working);
+  const { rollout, supply, held } = createRollout(connections, plan, options, working);
   await rollout.prepareClients();
   const submitted = await submitJobs(connections, plan, jobs, onStep);
   await tellStatusLine(connections, plan);
@@ -61,6 +64,7 @@ export async function applyPlan(connections: Connections, plan: Plan, options: A
   return {
     ...outcome,
     leftovers,
+    holds: held.holds(),
     canSpread,
     hasUploaded: supply.hasUploaded,
     isFailedUpdate: isFailedUpdate(plan, result),
@@ -73,10 +77,21 @@ function stopsControllerJob({ survey, endsPlacement, controllers, volumeTask }: 
 }
 
 async function removePlacement(connections: Connections, { survey }: Plan, record: RecordWriter): Promise<Leftover[]> {
-  const leftovers = await endPlacement(connections, {
+  const held = new HeldClients(connections, systemClock);
+  const leftovers = await endPlacement(connections, held, {
     endsRanks: survey.otherPlacers.length === 0,
     sharesConsul: survey.otherInstall.length > 0,
   });
+  const holds = held.holds().map(holdText);
+  if (holds.length > 0)
+    throw new CommandError(
+      "held-clients",
+      [
+        "The controllers have stopped, but held clients keep their ranks or stay ineligible.",
+        ...holds,
+        "Then run this command again.",
+      ].join("\n"),
+    );
   await record.storeChoices();
   return leftovers;
 }
@@ -116,13 +131,16 @@ export function createRollout(
       `${finding} Open UDP port ${plan.listeners.ports["probe"]} between the clients. The install continues to wait.`,
     );
   const onObstacle = (clients: string, obstacle: string) => onStep(`${clients}: ${obstacle}`);
-  const supply = new Supply(connections.nomad, plan, uploads, onUpload, working);
+  const held = new HeldClients(connections, systemClock);
+  const supply = new Supply(connections.nomad, held, plan, uploads, onUpload, working);
   return {
     supply,
+    held,
     rollout: new Rollout({
       connections,
       plan,
       supply,
+      held,
       clock: systemClock,
       onProblem,
       onClosedPort,

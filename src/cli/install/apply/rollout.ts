@@ -14,6 +14,7 @@ import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.
 import { ownRanksInMeta } from "../../../features/steering/ranks/loans/mark.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Connections } from "../connections.js";
+import type { HeldClients } from "../held-clients.js";
 import { CONTROLLER_JOB, SIDECAR_JOB } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import { byReason } from "../plan/some-names.js";
@@ -32,6 +33,7 @@ export interface RolloutDeps {
   connections: Connections;
   plan: Plan;
   supply: Supply;
+  held: HeldClients;
   clock: Clock;
   /** Returns the nodes as the sidecars of the plan will judge them. */
   readNodes: (plan: Plan) => Promise<readonly NodeView[]>;
@@ -146,7 +148,7 @@ export class Rollout {
         this.#reportObstacles(result.clients);
         this.#reportClosedPort(result.clients);
         const hasLastingProblem = await this.#diagnose(result.clients);
-        // A minute after a sidecar has failed, the write of its client's rank would carry the update to the next client.
+        // Without a deployment, each evaluation of the job carries the update to the next client.
         if (hasLastingProblem && result.canSpread && isFailedUpdate(plan, result)) return result;
         const progress = this.#stepsSeen.size;
         if (progress > best.progress) best = { progress, atMs: clock.monoMs() };
@@ -251,10 +253,10 @@ export class Rollout {
   }
 
   async #readClients(sidecars: readonly TaskAllocation[], outdated: ReadonlySet<string>): Promise<ClientProgress[]> {
-    const { connections, plan, supply } = this.deps;
+    const { connections, plan, supply, held } = this.deps;
     const { nomad } = connections;
     const views = await this.deps.readNodes(plan);
-    const failing = await this.#failingClients();
+    const unrankable = await this.#failingClients();
     const viewByNode = new Map(views.map((view) => [view.name, view]));
     const newest = new Map(sidecars.map((allocation) => [allocation.clientId, allocation]));
     const progressOf = (client: ClientDetails): ClientProgress => {
@@ -266,15 +268,17 @@ export class Rollout {
         hasProgram: supply.hasProgram(client.id),
         phase: this.#phases.of(allocation),
         view: viewByNode.get(client.consulNode ?? ""),
-        ranks: plan.expectsRanks && !failing.has(client.id) ? (this.#ranked.get(client.id) ?? []) : undefined,
+        ranks: plan.expectsRanks && !unrankable.has(client.id) ? (this.#ranked.get(client.id) ?? []) : undefined,
       };
       const stage = stageOf(state);
       const obstacle = stage === "volumes" || stage === "program" ? supply.obstacles.get(client.id) : undefined;
       return { client, state, stage, obstacle };
     };
     const unranked = plan.clients.wanted.filter((client) => progressOf(client).stage === "rank");
-    await forEachConcurrently(unranked, MAX_CONCURRENT_READS, async ({ id }) => {
+    await forEachConcurrently(unranked, MAX_CONCURRENT_READS, async (client) => {
+      const { id } = client;
       this.#ranked.set(id, ownRanksInMeta((await nomad.clientDetails(id))?.meta ?? new Map()));
+      if (progressOf(client).stage === "rank" && (await held.isHeld(id))) unrankable.add(id);
     });
     return plan.clients.wanted.map(progressOf);
   }

@@ -5,8 +5,9 @@ import type { NomadAdmin } from "../../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../../agents/nomad/admin/jobs.js";
 import { NomadError } from "../../../agents/nomad/call.js";
 import { programOf } from "../plan/installed.js";
-import { PROGRAM_VOLUME, STATE_VOLUME, UPLOAD_VARIABLE } from "../names.js";
-import type { Plan } from "../plan/plan.js";
+import type { HeldClients } from "../held-clients.js";
+import { PROGRAM_VOLUME, UPLOAD_VARIABLE } from "../names.js";
+import { type Plan, volumesOf } from "../plan/plan.js";
 import type { Upload } from "../program.js";
 import { forgottenVolumesText, refusedWebSocketText } from "./obstacles.js";
 import { updateVariable } from "./secrets.js";
@@ -15,6 +16,7 @@ import { updateVariable } from "./secrets.js";
 const USER_ID = 65_534;
 /** Each upload passes through a Nomad server. */
 const MAX_CONCURRENT_CALLS = 4;
+const HELD_OBSTACLE = "It gets no volume while a job with a failed or rejected update holds it.";
 const NO_VOLUME = 3;
 const HAS_PROGRAM = `[ -d /program ] || exit ${NO_VOLUME}; [ -e "/program/$0" ]`;
 /**
@@ -44,6 +46,7 @@ export class Supply {
 
   constructor(
     private readonly nomad: NomadAdmin,
+    private readonly held: HeldClients,
     private readonly plan: Plan,
     private readonly uploads: readonly Upload[],
     private readonly onUpload: (client: string, sizeBytes: number) => void,
@@ -81,10 +84,7 @@ export class Supply {
   /** An ineligible client gets its volumes too, so that its sidecar can start when it takes work again. */
   async createVolumes(): Promise<void> {
     const { nomad, plan, uploads } = this;
-    const names = [
-      ...(plan.choices.state === "volume" ? [STATE_VOLUME] : []),
-      ...(uploads.length > 0 ? [PROGRAM_VOLUME] : []),
-    ];
+    const names = volumesOf(plan.choices).filter((name) => name !== PROGRAM_VOLUME || uploads.length > 0);
     const pending = plan.clients.capable.filter(({ id, isReady }) => isReady && this.awaitsVolumes(id));
     const lacking = new Set<string>();
     const forgotten = new Map<string, string[]>();
@@ -113,6 +113,10 @@ export class Supply {
     const { nomad, plan } = this;
     const isForeign = plan.survey.foreignVolumes.some((one) => one.clientId === id && one.name === name);
     const reportedId = isForeign || this.#created.has(`${id} ${name}`) ? undefined : volumeIds.get(name);
+    if (listed === undefined && (await this.held.isHeld(id))) {
+      this.obstacles.set(id, HELD_OBSTACLE);
+      return "pending";
+    }
     if (listed === undefined) {
       const error = await this.#attempt(id, () =>
         nomad.volumes.create(name, id, USER_ID, { isShared: name === PROGRAM_VOLUME }),

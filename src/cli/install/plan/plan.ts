@@ -4,7 +4,7 @@ import { isVersionAtLeast } from "../../../base/text/version.js";
 import { obstaclesToAccept, type PoolObstacle } from "../../../features/placement/install/scope.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import type { ReaderTrust } from "../../sources/consul-reader.js";
-import { STATE_VOLUME, type TokenRole } from "../names.js";
+import { PROGRAM_VOLUME, STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
@@ -169,6 +169,11 @@ export function trustOf({ parsed, tasks }: Plan): ReaderTrust {
     operators: new Set(parsed.operatorKeys.flatMap((keys) => keys.toLowerCase().split(/[, ]+/))),
     ...(allowList !== undefined && { file: Buffer.from(allowList) }),
   };
+}
+
+/** Returns the names of the host volumes that each client needs. */
+export function volumesOf({ state, downloads }: Choices): string[] {
+  return [...(state === "volume" ? [STATE_VOLUME] : []), ...(downloads.length === 0 ? [PROGRAM_VOLUME] : [])];
 }
 
 const numbersOf = (version: string) => /^[\d.]*\d/.exec(version)?.[0] ?? "0";

@@ -1,6 +1,7 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
+import { holdsOn, holdText } from "../../../agents/nomad/steering/stuck-job.js";
 import { listText, someNames } from "../../../base/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { isOlderRelease } from "../../../base/text/version.js";
@@ -9,6 +10,7 @@ import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { isPattern, matchesPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
 import { parseRankStatuses } from "../../../features/steering/ranks/rank-status.js";
 import { CommandError } from "../../command/command-error.js";
+import { measurementKeysOf, rankKeysOf } from "./client-keys.js";
 import { execAdvice } from "./agent-advice.js";
 import { installedRelease, programOf, runsUploadOf } from "./installed.js";
 import { CONTROLLER_JOB, INSTALL_ID_META, SIDECAR_JOB } from "../names.js";
@@ -16,7 +18,7 @@ import type { Upload } from "../program.js";
 import { RECORD_VARIABLE } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { InstallRequest } from "./choices.js";
-import type { Plan } from "./plan.js";
+import { type Plan, volumesOf } from "./plan.js";
 import { portConflicts } from "./ports.js";
 import { MAX_VARIABLE_BYTES } from "./secrets.js";
 import { settingOfFile } from "./settings.js";
@@ -39,6 +41,7 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
     ...memoryRefusals(plan),
     ...sizeRefusals(plan),
     ...placementRefusals(plan),
+    ...holdRefusals(plan),
   ];
 }
 
@@ -167,6 +170,25 @@ function* clientRefusals(plan: Plan): Generator<string> {
     yield `No Nomad client can run the sidecar${reasons.length === 0 ? "" : `: ${someNames(reasons)}`}.`;
     yield* execAdvice(plan);
   }
+}
+
+/** Ranks and measurements can wait for a held client. Its volumes cannot, nor keys that nothing would remove later. */
+function holdRefusals({ survey, clients, choices, parsed, volumeTask, endsPlacement }: Plan): string[] {
+  const served = new Set((volumeTask === "creates" ? clients.capable : clients.wanted).map(({ id }) => id));
+  const endsRanks = endsPlacement && survey.otherPlacers.length === 0;
+  const endsMeasurements = survey.ownsSidecarJob && !parsed.nomadMetadata;
+  const changed = survey.clients.filter(
+    (client) =>
+      (served.has(client.id) && volumesOf(choices).some((name) => !client.volumes.has(name))) ||
+      (served.has(client.id) && endsMeasurements && measurementKeysOf(client).length > 0) ||
+      (endsRanks && rankKeysOf(client).length > 0),
+  );
+  const holds = holdsOn(
+    changed.filter(({ isReady }) => isReady),
+    survey.stuckJobs,
+  );
+  if (holds.length === 0) return [];
+  return ["This install would have to change the volumes or the metadata of held clients.", ...holds.map(holdText)];
 }
 
 function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): Generator<string> {

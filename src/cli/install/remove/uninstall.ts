@@ -1,22 +1,27 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
+import { type Hold, revertCommand } from "../../../agents/nomad/steering/stuck-job.js";
 import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
+import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
+import { encodeLedger, readLedger } from "../../../features/steering/ledger.js";
 import { deleteStoredScope } from "../../../features/placement/install/stored-scope.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { readInstances } from "../../../sidecar/watch/catalog.js";
 import { CommandError } from "../../command/command-error.js";
 import { deleteVolumes } from "../volumes/state-volumes.js";
-import { someNames } from "../../../base/text/figure-text.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import { revokeAccess } from "../apply/access.js";
 import { deleteTaskVariables } from "../apply/secrets.js";
 import type { Connections } from "../connections.js";
+import { HeldClients } from "../held-clients.js";
+import { measurementKeysOf } from "../plan/client-keys.js";
 import { CONTROLLER_JOB, PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME } from "../names.js";
 import { refuseFor, spawnedWorkloadRefusal } from "../plan/refusals.js";
 import { type InstallRecord, RECORD_VARIABLE, writeRecord } from "../record.js";
 import { type Survey, surveyAgain, surveyCluster } from "../survey.js";
-import { endPlacement, type Leftover } from "../apply/end-placement.js";
+import { endPlacement, type Leftover, removeKeys } from "../apply/end-placement.js";
 import { manualLeftovers } from "./leftovers.js";
 import { purgeJob } from "../apply/purge-job.js";
 
@@ -41,9 +46,7 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
         `Remove it with \`nomad job stop -purge ${SIDECAR_JOB}\`, and run this command again.`,
     );
   if (record === undefined) return undefined;
-  const endsRanks = record.choices?.hasPlacement === true && otherPlacers.length === 0;
-  const failedUpdates = endsRanks ? await nomad.stuckJobs() : [];
-  const othersFailed = failedUpdates.map(({ jobId }) => jobId).filter((jobId) => jobId !== SIDECAR_JOB);
+  const endsRanks = (record.choices?.hasPlacement ?? record.hasRanksLeft) === true && otherPlacers.length === 0;
   const refusals = [
     ...(endsRanks ? spawnedWorkloadRefusal(survey) : []),
     ...(purges && otherSidecars.length > 0
@@ -52,26 +55,21 @@ export async function planRemoval(connections: Connections, purges: boolean): Pr
             "Stop them first.",
         ]
       : []),
-    ...(othersFailed.length > 0
-      ? [
-          "Removing the ranks changes client metadata, which would make Nomad roll out the " +
-            `failed update of ${someNames(othersFailed)} to more clients. Revert that job first.`,
-        ]
-      : []),
   ];
   refuseFor(refusals);
   const steeredJobs = endsRanks ? await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, {}) : [];
   return { survey, record, purges, endsRanks, steeredJobs };
 }
 
-/** Rejects with ConsulError, NomadError or CommandError. */
+/** Stops IBRL and revokes its tokens, whether or not clients are held. Rejects with ConsulError, NomadError or CommandError. */
 export async function removeInstall(connections: Connections, removal: Removal, onStep: (text: string) => void) {
   const { consul, nomad, datacenter } = connections;
   const { survey, record, purges, endsRanks } = removal;
   const sharesConsul = (await surveyAgain(connections, survey)).otherInstall.length > 0;
   onStep("Stopping the controllers, and removing the ranks");
   if (survey.ownsControllerJob) await purgeJob(nomad, CONTROLLER_JOB, systemClock);
-  const leftovers = await endPlacement(connections, { endsRanks, sharesConsul });
+  const held = new HeldClients(connections, systemClock);
+  const leftovers = await endPlacement(connections, held, { endsRanks, sharesConsul });
   onStep("Stopping the sidecars");
   await purgeJob(nomad, SIDECAR_JOB, systemClock);
   if (!sharesConsul) await deleteStoredScope(consul, datacenter);
@@ -80,32 +78,62 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   await revokeAccess(connections, record.id);
   await deleteTaskVariables(nomad);
   if (survey.serverVersions.every((version) => nomadHas("dynamicHostVolumes", version)))
-    leftovers.push(...(await removeVolumes(nomad.volumes, purges)));
+    leftovers.push(...(await removeVolumes(nomad.volumes, held, purges)));
+  leftovers.push(...(await removeMeasurements(connections, held, survey)));
+  const holds = held.holds();
+  const isComplete = holds.length === 0;
   if (purges) {
     onStep("Deleting IBRL's data in Consul");
-    await purgeConsul(connections);
-    await nomad.deleteVariable(RECORD_VARIABLE);
-  } else await writeRecord(nomad, { id: record.id, consulDatacenter: datacenter, index: record.index });
-  return [...leftovers, ...(await manualLeftovers(connections, survey))];
+    await purgeConsul(connections, isComplete);
+  }
+  const rest = { id: record.id, consulDatacenter: datacenter, index: record.index };
+  if (purges && isComplete) await nomad.deleteVariable(RECORD_VARIABLE);
+  else await writeRecord(nomad, { ...rest, ...(endsRanks && !isComplete && { hasRanksLeft: true }) });
+  leftovers.push(...(await manualLeftovers(connections, survey)));
+  return { isComplete, leftovers: isComplete ? leftovers : [heldLeftover(holds, purges), ...leftovers] };
+}
+
+function heldLeftover(holds: readonly Hold[], purges: boolean): Leftover {
+  const clients = new Set(holds.flatMap((hold) => hold.clients.map(({ name }) => name)));
+  return {
+    what:
+      `The metadata, volumes and eligibility of ${someNames([...clients].sort())} were left as they are, because a ` +
+      `change would make Nomad resume the failed or rejected update of ${listText(holds.map(({ job }) => job.jobId))}. To finish`,
+    commands: [...holds.map(({ job }) => revertCommand(job)), `hypercore uninstall${purges ? " --purge" : ""}`],
+  };
+}
+
+/** A sidecar removes its keys of --nomad-metadata when it stops, unless its client is held. */
+async function removeMeasurements(connections: Connections, held: HeldClients, { otherSidecars }: Survey) {
+  const commands = await removeKeys(connections, held, (client) =>
+    otherSidecars.includes(client.consulNode ?? "") ? [] : measurementKeysOf(client),
+  );
+  return commands.length === 0
+    ? []
+    : [{ what: "Some clients are down and still have measurements in their metadata. When they are back", commands }];
 }
 
 /** Without --purge, a client that is down keeps its volume, because it may only be switched off. */
-async function removeVolumes(volumes: NomadVolumes, purges: boolean): Promise<Leftover[]> {
+async function removeVolumes(volumes: NomadVolumes, held: HeldClients, purges: boolean): Promise<Leftover[]> {
   const commands: string[] = [];
+  const isHeld = (clientId: string) => held.isHeld(clientId);
   for (const name of purges ? [PROGRAM_VOLUME, STATE_VOLUME] : [PROGRAM_VOLUME]) {
-    const { failed } = await deleteVolumes(volumes, { name, force: purges }, systemClock);
-    if (failed.length > 0)
-      commands.push(...(await volumes.named(name)).map(({ id }) => `nomad volume delete -type host ${id}`));
+    const { failed } = await deleteVolumes(volumes, { name, force: purges, isHeld }, systemClock);
+    const left = failed.length === 0 ? [] : await volumes.named(name);
+    for (const { id, clientId } of left)
+      if (failed.some(({ client }) => client === clientId)) commands.push(`nomad volume delete -type host ${id}`);
   }
   return commands.length === 0
     ? []
     : [{ what: "Some clients are down and still have volumes. When they are back", commands }];
 }
 
-/** A federation server's data is not the install's. */
-async function purgeConsul({ consul, consulAdmin }: Connections): Promise<void> {
+/** A federation server's data is not the install's. The next run needs the ledger's entries of held clients. */
+async function purgeConsul({ consul, consulAdmin, datacenter }: Connections, isComplete: boolean): Promise<void> {
+  const notes = isComplete ? [] : (await readLedger(consul, datacenter)).ledger.notes;
   for (const key of (await consul.kvKeys(`${KV_ROOT}/`, { separator: "/" })).value)
     if (!FEDERATION_NODES_PREFIX.startsWith(key)) await consulAdmin.kvDeletePrefix(key);
+  if (notes.length > 0) await consul.kvPut(ledgerKey(datacenter), encodeLedger({ notes, actions: [] }));
   // The sidecar of a node that is down could not deregister.
   for (const { node } of (await readInstances(consul)).value) await consulAdmin.deregister(node, SERVICE_NAME);
 }

@@ -1,4 +1,5 @@
 /** Words the progress and the result of `hypercore install` and `uninstall`. */
+import { holdsOn, holdText } from "../../../agents/nomad/steering/stuck-job.js";
 import { listText, someNames } from "../../../base/text/figure-text.js";
 import type { Problem } from "../apply/problems.js";
 import { isReverted, type Revert, type RevertResult } from "../apply/revert.js";
@@ -72,8 +73,6 @@ function repairLines({ result, problems }: Revert): string[] {
   return [
     problems.length === 0 ? "The sidecars are healthy again." : "The following have not recovered:",
     ...problemLines(problems),
-    "Wait two minutes before you retry. Until then, IBRL may still write ranks to the clients' metadata, " +
-      "which could make Nomad roll out another bad update to more clients.",
     "Fix the cause, and run `hypercore install` " +
       `again${result === "all" ? " with all the flags for your change" : ""}.`,
   ];
@@ -127,6 +126,9 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
           "The nodes' keys are not on a volume, so they will be lost even without --purge. " +
             "Uninstall with --purge before you install again.",
         "Your operator key, and everything that you created manually.",
+        ...holdsOn(survey.clients, survey.stuckJobs).map(
+          (hold) => `The metadata, volumes and eligibility of held clients, until a second run. ${holdText(hold)}`,
+        ),
       ],
       Affects: [
         steered.length > 0 &&

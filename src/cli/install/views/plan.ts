@@ -16,7 +16,7 @@ import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason } from "../plan/some-names.js";
 import { newClientLines, obstacleLines } from "./new-clients.js";
-import { interfaceRisks, otherRisks, portRisks, systemJobRisks, tokenRisks, updateRisks } from "./risks.js";
+import { interfaceRisks, otherRisks, portRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";
 
 export interface PlanDetails {
@@ -67,7 +67,6 @@ function planSections(plan: Plan, details: PlanDetails) {
       ...portConflicts(plan).map(({ text }) => text),
       ...ifNew(portRisks),
       ...interfaceRisks(plan),
-      ...systemJobRisks(plan),
       ...updateRisks(plan),
       ...ifNew(otherRisks),
     ],

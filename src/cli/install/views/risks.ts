@@ -1,9 +1,8 @@
 /** Words the risks in the plan of `hypercore install`. */
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { listText, someNames } from "../../../base/text/figure-text.js";
+import { someNames } from "../../../base/text/figure-text.js";
 import { SIDECAR_JOB } from "../names.js";
 import { clientsWithoutDeployments } from "../plan/clients.js";
-import { otherJobs } from "../plan/other-jobs.js";
 import type { Plan } from "../plan/plan.js";
 import { wayBackText } from "./outcome.js";
 
@@ -52,19 +51,6 @@ export function interfaceRisks({ survey, clients }: Plan): string[] {
       `Nomad assigns jobs a different IP address than the one Consul uses, such as ${first.example}. ` +
       "IBRL measures only the interface that Consul uses. If jobs use a different interface, IBRL may move them to a " +
       "client where their interface is broken.",
-  ];
-}
-
-/** A client without a sidecar gets a rank too. */
-export function systemJobRisks(plan: Plan): string[] {
-  const { survey, controllers, parsed } = plan;
-  const writesMetadata = controllers > 0 || parsed.nomadMetadata;
-  const hasDeployments = survey.serverVersions.some((version) => nomadHas("systemDeployments", version));
-  const jobs = otherJobs(plan, survey.clients, ({ needsAutoRevert }) => needsAutoRevert);
-  if (!writesMetadata || !hasDeployments || jobs.length === 0) return [];
-  return [
-    `Set auto_revert = true in the update block of the system ${jobs.length === 1 ? "job" : "jobs"} ${listText(jobs)}. ` +
-      "IBRL writes to the clients' metadata, and each write makes Nomad roll out a failed update to more clients.",
   ];
 }
 

@@ -27,7 +27,10 @@ export interface VolumeChanges {
   failed: { client: string; reason: string }[];
 }
 
-/** Gives each ready client that can run the job a volume, unless it has one. Rejects with NomadError. */
+/**
+ * Gives each ready client that can run the job a volume, unless it has one. Such a client is new, so no hold applies: its
+ * arrival has already made Nomad evaluate the jobs that the volume does. Rejects with NomadError.
+ */
 export async function createStateVolumes(volumes: NomadVolumes, request: VolumeRequest): Promise<VolumeChanges> {
   const changes: VolumeChanges = { done: [], failed: [] };
   const clients = (await volumes.clientsWithout(VOLUME_NAME)).filter((client) => canRunJob(client, request));
@@ -68,10 +71,10 @@ export async function waitUntilReady(
   return { done: done.filter((client) => !pending.includes(client)), failed: [...failed, ...late] };
 }
 
-/** Deletes all volumes of this name, and names their clients by ID. Rejects with NomadError. */
+/** Deletes the volumes of this name, except on held clients, and names their clients by ID. Rejects with NomadError. */
 export async function deleteVolumes(
   volumes: NomadVolumes,
-  { name, force }: { name: string; force: boolean },
+  { name, force, isHeld }: { name: string; force: boolean; isHeld: (clientId: string) => Promise<boolean> },
   clock: Clock,
 ): Promise<VolumeChanges> {
   const changes: VolumeChanges = { done: [], failed: [] };
@@ -86,9 +89,9 @@ export async function deleteVolumes(
       await deleteWhenReleased(id);
     }
   };
-  await forEachConcurrently(await volumes.named(name), MAX_CONCURRENT_CHANGES, ({ id, clientId }) =>
-    recordOutcome(changes, clientId, deleteWhenReleased(id)),
-  );
+  await forEachConcurrently(await volumes.named(name), MAX_CONCURRENT_CHANGES, async ({ id, clientId }) => {
+    if (!(await isHeld(clientId))) await recordOutcome(changes, clientId, deleteWhenReleased(id));
+  });
   return changes;
 }
 

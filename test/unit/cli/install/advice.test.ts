@@ -2,7 +2,6 @@
 import { resolveDownloads } from "../../../../src/cli/install/program.js";
 import type { Survey } from "../../../../src/cli/install/survey.js";
 import { consulAdvice } from "../../../../src/cli/install/plan/agent-advice.js";
-import { adviceText } from "../../../../src/cli/install/views/outcome.js";
 import {
   client,
   DOWNLOAD,
@@ -86,16 +85,6 @@ describe("resolveDownloads: S3", () => {
   });
 });
 
-describe("adviceText", () => {
-  test.each([
-    ["all", true],
-    ["sidecars", true],
-    ["no-working-version", false],
-  ] as const)("after a revert with the result %s, the advice to wait is %s", (result, waits) => {
-    expect(adviceText(planned(installed()), false, { result, problems: [] }).includes("Wait two minutes")).toBe(waits);
-  });
-});
-
 describe("the advice on the clients' agents", () => {
   const withoutExec = client("docker", { hasExecDriver: false });
   const listeningOn = (httpHosts: string[]) => ({
@@ -126,23 +115,5 @@ describe("the advice on the clients' agents", () => {
     expect(adviceFor("connect ECONNREFUSED")).toContain(hostAddress);
     expect(adviceFor("socket hang up")).toBe("Correct --client-consul-addr or --client-consul-ca.");
     expect(consulAdvice(plan, "gzip: not found")).toBeUndefined();
-  });
-});
-
-describe("planText: system jobs", () => {
-  const job = { namespace: "default", pool: "all", datacenters: ["*"], ports: [], needsAutoRevert: true };
-  const registeredJobs = [
-    { ...job, jobId: "ingress", namespace: "shop" },
-    { ...job, jobId: "logs" },
-    { ...job, jobId: "careful", needsAutoRevert: false },
-  ];
-
-  test("names those that need auto_revert", () => {
-    expect(planned({ registeredJobs }).text).toContain("update block of the system jobs logs and shop/ingress.");
-  });
-
-  test("names none without ranks, or on a Nomad without deployments for them", () => {
-    expect(planned({ registeredJobs }, { hasPlacement: false }).text).not.toContain("auto_revert");
-    expect(planned({ registeredJobs, ...onNomad("1.10.5") }).text).not.toContain("auto_revert");
   });
 });

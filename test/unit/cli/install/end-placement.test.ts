@@ -6,10 +6,12 @@ import { EligibilityModel } from "../../../harness/eligibility-model.js";
 
 const UNTIL_INELIGIBLE_S = 150;
 
-function uninstall(model: EligibilityModel, endsRanks = true) {
+const holding = (...ids: string[]) => ({ isHeld: async (id: string) => ids.includes(id) });
+
+function uninstall(model: EligibilityModel, endsRanks = true, held = holding()) {
   const consul = Object.assign(model.kv, { nodeEntry: async () => null });
   const nomad = { steering: model.nomad(), clients: async () => [] };
-  return endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks });
+  return endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, held, { endsRanks });
 }
 
 /** Nodes 3 and 7 are bad. An operator has made node 12 ineligible and drained node 13, so two more can be taken out. */
@@ -31,7 +33,7 @@ async function leadAndDie(model: EligibilityModel, mode: "on" | "dry-run" = "on"
 const phases = async (model: EligibilityModel) => (await model.ledger()).notes.map(({ phase }) => phase);
 
 describe("endPlacement", () => {
-  test("removes a client's ranks, its sides and the mark of its loan, and no other key", async () => {
+  test("removes a client's ranks, its sides and the mark of its loan, and no other key, unless it is held", async () => {
     const meta = new Map(
       Object.entries({
         "unique.ibrl.rank.near": "1",
@@ -46,7 +48,10 @@ describe("endPlacement", () => {
       clientDetails: async () => ({ meta }),
       setNodeMeta: async (_: string, unset: object) => Object.keys(unset).forEach((key) => meta.delete(key)),
     };
-    await endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, { endsRanks: true });
+    const connections = { consul, nomad, datacenter: "dc1" } as unknown as Connections;
+    await endPlacement(connections, holding("new"), { endsRanks: true });
+    expect(meta.size).toBe(4);
+    await endPlacement(connections, holding(), { endsRanks: true });
     expect([...meta.keys()]).toEqual(["ibrl_price"]);
   });
 
@@ -78,6 +83,15 @@ describe("endPlacement", () => {
     operate(model);
     await uninstall(model);
     expect([model.ineligibleNodes, await phases(model)]).toEqual([left, []]);
+  });
+
+  test("leaves a held client ineligible, and in the ledger for the next run", async () => {
+    const model = cluster();
+    await leadAndDie(model);
+    await uninstall(model, true, holding("client-7"));
+    expect([model.ineligibleNodes, await phases(model)]).toEqual([[7, 12, 13], ["ineligible"]]);
+    await uninstall(model);
+    expect([model.ineligibleNodes, await phases(model)]).toEqual([[12, 13], []]);
   });
 
   test("leaves a bad client that an operator took out first", async () => {
@@ -122,7 +136,7 @@ describe("endPlacement", () => {
       calls.push("remove ranks");
       return [];
     };
-    await endPlacement({ consul, nomad: { clients }, datacenter: "dc1" } as unknown as Connections, {
+    await endPlacement({ consul, nomad: { clients }, datacenter: "dc1" } as unknown as Connections, holding(), {
       endsRanks: true,
     });
     expect([...new Set(calls)]).toEqual(["forget", "remove ranks"]);

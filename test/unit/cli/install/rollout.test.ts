@@ -6,11 +6,13 @@ import { problemsOf } from "../../../../src/cli/install/apply/problems.js";
 import { isFailedUpdate, Rollout } from "../../../../src/cli/install/apply/rollout.js";
 import { Supply } from "../../../../src/cli/install/apply/supply.js";
 import type { Connections } from "../../../../src/cli/install/connections.js";
+import { HeldClients } from "../../../../src/cli/install/held-clients.js";
 import { PROGRAM_VOLUME, SIDECAR_JOB, STATE_VOLUME, UPLOAD_VARIABLE } from "../../../../src/cli/install/names.js";
 import { allocation, client, installed, planned, variableCalls } from "../../../harness/install-plans.js";
 import { linkedView, linkReportAbout } from "../../../harness/links.js";
 import { skippingClock } from "../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../harness/records.js";
+import { stuckServiceOn } from "../../../harness/stuck-jobs.js";
 
 const TIMEOUT_MS = 180_000;
 const JOB = { version: 1, modifyIndex: 70 };
@@ -30,6 +32,8 @@ interface Host {
   rank?: number;
   meta?: [string, string][];
   trust?: "pinned" | "unlisted";
+  /** A stuck job holds this client. */
+  isHeld?: boolean;
   /** The leader reports that allocations fail to start on this client. */
   isMarked?: boolean;
   /** The sidecar runs, logs this error of Consul, and never becomes healthy. */
@@ -77,6 +81,7 @@ async function rollOut(
         created.add(`${volume} ${id}`);
       },
     },
+    stuckJobs: async () => [stuckServiceOn(...names.flatMap((name) => (hostOf(name).isHeld ? `id-of-${name}` : [])))],
     latestDeployment: async () => deployment,
     deployments: async () => [deployment],
     submittedJob: async () => jobAt(clock.ms),
@@ -135,7 +140,8 @@ async function rollOut(
     sha256: "a",
     compressed: async () => ({ bytes: Buffer.alloc(1), sha256: "b" }),
   };
-  const supply = new Supply(nomad, plan, [upload], () => {});
+  const held = new HeldClients(connections, clock);
+  const supply = new Supply(nomad, held, plan, [upload], () => {});
   const faults = [{ what: "no-answer", sinceMs: NOW_MS - 15_000, lossRatio: 1, tcpPasses: true }] as const;
   const blockedLinks = (node: string) =>
     names.flatMap((peer, index) =>
@@ -154,6 +160,7 @@ async function rollOut(
     connections,
     plan,
     supply,
+    held,
     clock,
     timeoutMs: TIMEOUT_MS,
     readNodes: async () => views,
@@ -168,6 +175,8 @@ async function rollOut(
   return {
     reported,
     stops,
+    created: [...created],
+    held: held.holds().flatMap(({ clients }) => clients.map(({ name }) => name)),
     reverts: isFailedUpdate(plan, result),
     problems: problems.map(({ name, reason }) => `${name}: ${reason}`).join("\n"),
     entered: [...entered],
@@ -313,5 +322,20 @@ describe("Supply", () => {
       withoutProgram: "move",
       problems: expect.not.stringContaining("last:"),
     });
+  });
+});
+
+describe("Rollout: held clients", () => {
+  test("does not wait for a rank that the leader may not write", async () => {
+    const { problems, held, elapsedMs } = await rollOut({ a: {}, b: { rank: 5, isHeld: true }, c: { isHeld: true } });
+    expect([problems, held]).toEqual(["", ["b"]]);
+    expect(elapsedMs).toBeLessThan(TIMEOUT_MS);
+  });
+
+  test("creates no volume on a client that has become held since the plan", async () => {
+    const withoutVolumes = { listedVolumeId: null, hasDeletedVolumes: true };
+    const { problems, created } = await rollOut({ a: withoutVolumes, b: { ...withoutVolumes, isHeld: true } });
+    expect(created).toEqual([`${STATE_VOLUME} id-of-a`, `${PROGRAM_VOLUME} id-of-a`]);
+    expect(problems).toBe("b: It gets no volume while a job with a failed or rejected update holds it.");
   });
 });

@@ -165,7 +165,6 @@ describe("refusalsOf: the rest of the cluster", () => {
     pool: "default",
     datacenters: ["lis-*"],
     ports: [8_001],
-    needsAutoRevert: false,
   };
 
   test.each([
@@ -277,12 +276,9 @@ describe("planText: an update", () => {
   });
 
   test("repeats the warnings about the cluster, and counts the new clients", () => {
-    const registeredJobs = [
-      { namespace: "default", jobId: "logs", pool: "all", datacenters: ["*"], ports: [], needsAutoRevert: true },
-    ];
     const clients = [...cluster.clients, client("d"), client("e", { hasExecDriver: false })];
-    expect(planned({ ...cluster, clients, registeredJobs, movingNamespaces: ["shop"] }).text).toMatch(
-      /a sidecar on 1 client without one.*Left out e: .*will not warn about.*Jobs in shop .*auto_revert .* logs/,
+    expect(planned({ ...cluster, clients, movingNamespaces: ["shop"] }).text).toMatch(
+      /a sidecar on 1 client without one.*Left out e: .*will not warn about.*Jobs in shop /,
     );
   });
 

@@ -53,6 +53,10 @@ describe("versionToRevertTo", () => {
     },
   );
 
+  test("never advises going back to the unhealthy version that a revert has not replaced everywhere", () => {
+    expect(revertOf({ ...SYSTEM, allocations: [allocation(4, { wasHealthy: false }), allocation(5)] })).toBeUndefined();
+  });
+
   test("names the last complete version after two failed updates", () => {
     const allocations = [allocation(4), allocation(2), allocation(1, STOPPED)];
     expect(revertOf({ ...SYSTEM, allocations })).toBe(2);

@@ -74,12 +74,13 @@ test("waitUntilReady: waits until a client reports its volume, but not forever",
   expect(await wait("slow", "stuck")).toMatchObject({ done: ["slow"], failed: [{ client: "stuck" }] });
 });
 
-test("deleteVolumes: waits for a volume that is in use, but not forever", async () => {
+test("deleteVolumes: waits for a volume that is in use, but not forever, and spares a held client", async () => {
   const clock = skippingClock();
-  const nomad = nomadWith([], ["stopping", "stuck"], (id) => {
+  const nomad = nomadWith([], ["stopping", "stuck", "held"], (id) => {
     if (id === "stuck" || clock.ms < 15_000) throw new NomadError("conflict", "delete volume", "in use");
   });
-  expect(await deleteVolumes(nomad, { name: VOLUME_NAME, force: false }, clock)).toEqual({
+  const isHeld = async (id: string) => id === "held";
+  expect(await deleteVolumes(nomad, { name: VOLUME_NAME, force: false, isHeld }, clock)).toEqual({
     done: ["stopping"],
     failed: [{ client: "stuck", reason: "in use" }],
   });
