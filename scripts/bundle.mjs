@@ -33,6 +33,7 @@ const COMMON_OPTIONS = {
   bundle: true,
   platform: "node",
   target: "node20.19",
+  alias: { "jsonc-parser": "jsonc-parser/lib/esm/main.js" }, // Its main file hides its imports from a bundler.
   external: ["typescript"], // oclif loads it only to run TypeScript sources.
   // V8 keeps the source text in memory. Identifiers are not shortened, because stack traces show them.
   minifyWhitespace: true,
@@ -132,6 +133,7 @@ function shortenNames(file) {
   return build({
     ...COMMON_OPTIONS,
     bundle: false,
+    alias: {},
     external: [],
     entryPoints: [file],
     outfile: file,

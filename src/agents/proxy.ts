@@ -105,7 +105,10 @@ export function routeThrough(
   return { ...options, hostname: proxy.host, port: proxy.port, path: `${origin}${options.path}`, headers };
 }
 
-/** Tunnels HTTPS through a proxy with CONNECT. The proxy only forwards bytes, so TLS ends at the agent. */
+/**
+ * Tunnels HTTPS through a proxy with CONNECT. The proxy only forwards bytes, so TLS ends at the agent. https-proxy-agent
+ * has no timeout for a silent proxy, and passes a proxy's 403 on as the agent's own.
+ */
 class TunnelAgent extends TlsAgent {
   constructor(
     private readonly proxy: Proxy,

@@ -1,4 +1,7 @@
-/** Calls `work` for each item, with at most `concurrency` calls in progress. Rejects with the first error. */
+/**
+ * Calls `work` for each item, with at most `concurrency` calls in progress. Rejects with the first error. Each error
+ * ends one worker, so one bad item holds up no other, and an agent that is down gets only a few calls. p-limit would make all.
+ */
 export async function forEachConcurrently<T>(
   items: Iterable<T>,
   concurrency: number,

@@ -6,7 +6,8 @@ import { type UnexpectedExit, isFullyStopped, isFullyRunning } from "./exit-watc
 import { reasonOf } from "./dev-error.js";
 import { formatElapsed } from "./progress.js";
 import { SIDECAR_JOB_FILE } from "./agents/job-node.js";
-import { nomadCommandPath, shellQuote } from "./agents/nomad-command.js";
+import { quoteForShell } from "../base/text/shell-word.js";
+import { nomadCommandPath } from "./agents/nomad-command.js";
 import type { LocalCluster, LocalNode } from "./local-cluster.js";
 import type { ProcessExit } from "./agents/managed-process.js";
 
@@ -77,7 +78,7 @@ const FIRST_STEPS: Record<Layout, (cluster: LocalCluster, program: string) => (s
 
 /** Returns the path of a shipped file, for a shell in the current directory. */
 function shellPath(file: string): string {
-  return process.cwd() === projectRoot() ? file : shellQuote(join(projectRoot(), file));
+  return process.cwd() === projectRoot() ? file : quoteForShell(join(projectRoot(), file));
 }
 
 /** The commands that do not fit on the screen go into a file, because they contain this cluster's ports and paths. */

@@ -24,8 +24,6 @@ export const EQUIVALENT_FORMS: Record<string, (text: string) => Form> = {
   "with a byte order mark": (text) => `\ufeff${text}`,
   "UTF-16 of Windows": (text) => utf16(`\ufeff${text}`),
   "UTF-16, the other byte first": (text) => utf16(`\ufeff${text}`).swap16(),
-  "UTF-16 without a mark": utf16,
-  "UTF-16 without a mark, the other byte first": (text) => utf16(text).swap16(),
   "line ends of Windows": (text) => text.replaceAll("\n", "\r\n"),
   "line ends of Windows, and a mark": (text) => `\ufeff${text.replaceAll("\n", "\r\n")}`,
   "line ends of an old Mac": (text) => text.replaceAll("\n", "\r"),

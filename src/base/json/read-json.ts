@@ -3,6 +3,8 @@
  * a byte order mark, UTF-16 and any line ending. It rejects duplicate property names and deep nesting. Its errors name
  * the line and the likely cause. JSON that this program stored itself is read by json-fields.ts.
  */
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
+import { visit } from "jsonc-parser";
 
 /** No valid input is nested more than 20 levels deep. */
 const MAX_DEPTH = 100;
@@ -37,95 +39,66 @@ export function readJson(
   { onDuplicateKey: twice = rejectDuplicate, lowerCase = false }: ReadJsonOptions = {},
 ): unknown {
   const text = typeof input === "string" ? input : decodeText(input);
-  let at = 0;
+  const root: unknown[] = [];
+  /** The lists and objects that have not ended yet. An object has the name and position of its latest property. */
+  const open: (unknown[] | { fields: Map<string, unknown>; name: string; at: number })[] = [root];
   let values = 0;
 
-  /** Consumes and returns the next token if it matches `kind`. */
-  function takeToken(kind: RegExp): string | undefined {
-    WHITESPACE_PATTERN.lastIndex = at;
-    WHITESPACE_PATTERN.test(text);
-    at = kind.lastIndex = WHITESPACE_PATTERN.lastIndex;
-    const token = kind.exec(text)?.[0];
-    at += token?.length ?? 0;
-    return token;
-  }
-  function expectToken(kind: RegExp): void {
-    if (takeToken(kind) === undefined) throw createSyntaxError(text, at);
-  }
-  /** Reads the rest of a string whose opening quote was already consumed. */
-  function string(): string {
-    let end = at - 1;
-    do end = text.indexOf('"', end + 1);
-    while (isEscaped(text, end));
-    try {
-      const value = JSON.parse(text.slice(at - 1, end === -1 ? undefined : end + 1)) as string;
-      at = end + 1;
-      return value;
-    } catch {
-      for (const { 1: wrong, index } of text.slice(at).matchAll(STRING_ERROR_PATTERN))
-        if (wrong !== undefined) throw createSyntaxError(text, at + index);
-      throw createSyntaxError(text, text.length);
-    }
-  }
-  function object(depth: number): object {
-    const fields = new Map<string, unknown>();
-    do {
-      expectToken(QUOTE);
-      const start = at;
-      const name = lowerCase ? string().toLowerCase() : string();
-      expectToken(COLON);
-      const value = read(depth);
-      fields.set(
-        name,
-        fields.has(name) ? twice(name, fields.get(name), value, describeLinePosition(text, start)) : value,
-      );
-    } while (takeToken(COMMA) !== undefined);
-    expectToken(OBJECT_END);
-    return Object.fromEntries(fields); // Object.fromEntries treats __proto__ as an ordinary name.
-  }
-  function list(depth: number): unknown[] {
-    const items: unknown[] = [];
-    do items.push(read(depth));
-    while (takeToken(COMMA) !== undefined);
-    expectToken(LIST_END);
-    return items;
-  }
-  function read(depth: number): unknown {
-    if (depth > MAX_DEPTH)
-      throw new JsonError(
-        describeLinePosition(text, at),
-        `there are more than ${MAX_DEPTH} brackets inside each other`,
-      );
+  const add = (value: unknown, at: number): void => {
     values += 1;
     if (values > MAX_DENSE_VALUES + at / MIN_CHARS_PER_VALUE)
       throw new JsonError(
         "",
         `has too many values for its size (more than ${MAX_DENSE_VALUES}). Is it the right file?`,
       );
-    if (takeToken(QUOTE) !== undefined) return string();
-    const literal = takeToken(LITERAL_PATTERN);
-    if (literal !== undefined) return JSON.parse(literal);
-    if (takeToken(OBJECT) !== undefined) return takeToken(OBJECT_END) === undefined ? object(depth + 1) : {};
-    expectToken(LIST);
-    return takeToken(LIST_END) === undefined ? list(depth + 1) : [];
-  }
-
-  const value = read(0);
-  expectToken(END);
-  return value;
+    const parent = open.at(-1) ?? root;
+    if (Array.isArray(parent)) return void parent.push(value);
+    const { fields, name } = parent;
+    fields.set(
+      name,
+      fields.has(name) ? twice(name, fields.get(name), value, describeLinePosition(text, parent.at)) : value,
+    );
+  };
+  const begin = (container: (typeof open)[number], at: number): void => {
+    if (open.push(container) > MAX_DEPTH + 1)
+      throw new JsonError(
+        describeLinePosition(text, at),
+        `there are more than ${MAX_DEPTH} brackets inside each other`,
+      );
+  };
+  const end = (at: number): void => {
+    const ended = open.pop() ?? root;
+    // Object.fromEntries treats __proto__ as an ordinary name.
+    add(Array.isArray(ended) ? ended : Object.fromEntries(ended.fields), at);
+  };
+  visit(
+    text,
+    {
+      onArrayBegin: (at) => begin([], at),
+      onObjectBegin: (at) => begin({ fields: new Map(), name: "", at }, at),
+      onObjectProperty: (name, at) =>
+        void Object.assign(open.at(-1) ?? {}, { name: lowerCase ? name.toLowerCase() : name, at }),
+      onArrayEnd: end,
+      onObjectEnd: end,
+      onLiteralValue: add,
+      onError: (_, at, length) => {
+        throw createSyntaxError(text, at + errorOffsetIn(text.slice(at, at + length)));
+      },
+    },
+    { disallowComments: true },
+  );
+  return root[0];
 }
 
-const WHITESPACE_PATTERN = /[ \t\r\n]*/y;
-const [QUOTE, COLON, COMMA, END] = [/"/y, /:/y, /,/y, /$/y];
-const [OBJECT, OBJECT_END, LIST, LIST_END] = [/\{/y, /\}/y, /\[/y, /\]/y];
-const LITERAL_PATTERN = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/y;
 /** This pattern skips valid escapes and captures a character that is not allowed in a JSON string. */
 const STRING_ERROR_PATTERN = /\\(?:["\\/bfnrt]|u[\da-fA-F]{4})|([^ !#-[\]-\uffff])/g;
 
-function isEscaped(text: string, at: number): boolean {
-  let from = at;
-  while (text[from - 1] === "\\") from -= 1;
-  return (at - from) % 2 === 1;
+/** The parser reports the start of a token, but the hints need the place at which a string or a number goes wrong. */
+function errorOffsetIn(token: string): number {
+  if (!token.startsWith('"')) return /^-?[\d.]*\d(?=\.$|e[+-]?$)/i.exec(token)?.[0].length ?? 0;
+  for (const { 1: wrong, index } of token.slice(1).matchAll(STRING_ERROR_PATTERN))
+    if (wrong !== undefined) return wrong === '"' ? 0 : index + 1;
+  return token.length;
 }
 
 function rejectDuplicate(name: string, _: unknown, __: unknown, where: string): never {
@@ -139,6 +112,7 @@ function describeLinePosition(text: string, at: number): string {
 /** Each rule matches the text before and after a syntax error and gives its likely cause. The first match wins. */
 const SYNTAX_HINTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/^\s*$/, /^$/, "is empty"],
+  [/^\s*[[{]?$/, /^\0/, "this is UTF-16 without a byte order mark. Save it as UTF-8"],
   [/(?:)/, /^```/, "this is a mark of Markdown. Delete this line"],
   [/^\s*$/, /^(?:#.*[\r\n]\s*)*(?:export )?[A-Z][A-Z\d_]*=/, "this is an environment file. Write it as JSON"],
   [/^\s*$/, /^(?:(?:#|\/\/).*[\r\n]\s*)*[\w$.-]+ *("[^"]*" *)*[={]/, "this is HCL. Write it as JSON"],
@@ -170,14 +144,10 @@ function createSyntaxError(text: string, at: number): JsonError {
   return new JsonError(text.trim() === "" ? "" : describeLinePosition(text, at), fault);
 }
 
-/** Decodes UTF-8, or UTF-16 as Windows writes it, and drops the byte order mark. Throws JsonError. */
+/** Decodes UTF-8, or the encoding that a byte order mark names, and drops the mark. Throws JsonError. */
 export function decodeText(bytes: Uint8Array): string {
-  // JSON begins with an ASCII character, so in UTF-16 one of the first two bytes is zero.
-  const [a, b] = bytes;
-  const isLittle = (a === 0xff && b === 0xfe) || (a !== 0 && b === 0);
-  const isBig = (a === 0xfe && b === 0xff) || (a === 0 && b !== 0);
   try {
-    return new TextDecoder(isLittle ? "utf-16le" : isBig ? "utf-16be" : "utf-8", { fatal: true }).decode(bytes);
+    return new TextDecoder(getBOMEncoding(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
   } catch {
     throw new JsonError("", "is not a text in UTF-8 or UTF-16. Save it as UTF-8");
   }

@@ -1,4 +1,5 @@
 /** Suggests a known name for a mistyped flag, variable or policy field. */
+import { distance } from "fastest-levenshtein";
 
 /**
  * Returns the known name that was probably meant, or undefined if none is close, because a wrong suggestion misleads.
@@ -6,7 +7,7 @@
 export function nearestName(name: string, known: readonly string[]): string | undefined {
   const wanted = toSnakeCase(name);
   const [best] = known
-    .map((candidate) => ({ candidate, distance: editDistance(wanted, toSnakeCase(candidate)) }))
+    .map((candidate) => ({ candidate, distance: distance(wanted, toSnakeCase(candidate)) }))
     .sort((a, b) => a.distance - b.distance || (a.candidate < b.candidate ? -1 : 1));
   if (best === undefined) return undefined;
   return best.distance <= Math.max(1, Math.floor(wanted.length / 3)) ? best.candidate : undefined;
@@ -19,21 +20,4 @@ function toSnakeCase(name: string): string {
     .replace(/([a-z])([A-Z])/g, "$1_$2")
     .replaceAll("-", "_")
     .toLowerCase();
-}
-
-/** Returns the Levenshtein distance: the number of insertions, deletions and replacements. */
-function editDistance(a: string, b: string): number {
-  let row = Array.from({ length: b.length + 1 }, (_, j) => j);
-  for (let i = 1; i <= a.length; i++) {
-    const next = [i];
-    for (let j = 1; j <= b.length; j++) {
-      next[j] = Math.min(
-        (row[j] ?? 0) + 1,
-        (next[j - 1] ?? 0) + 1,
-        (row[j - 1] ?? 0) + (a[i - 1] === b[j - 1] ? 0 : 1),
-      );
-    }
-    row = next;
-  }
-  return row[b.length] ?? 0;
 }

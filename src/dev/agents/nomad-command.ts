@@ -1,6 +1,7 @@
 /** Gives the user a `nomad` command for the local cluster, whose binary is usually not in the PATH. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 /** This line of shell drops what the `nomad` command would send of a real cluster. It also puts tokens into jobs. */
 const UNSET_NOMAD_ACCESS =
@@ -12,10 +13,6 @@ export function nomadCommandPath(runFolder: string): string {
 
 /** The script sets the address itself, so that it cannot reach a real cluster that the user's shell points to. */
 export function writeNomadCommand(runFolder: string, binary: string, url: string): void {
-  const lines = ["#!/bin/sh", UNSET_NOMAD_ACCESS, `NOMAD_ADDR=${url} exec ${shellQuote(binary)} "$@"`];
+  const lines = ["#!/bin/sh", UNSET_NOMAD_ACCESS, `NOMAD_ADDR=${url} exec ${quoteForShell(binary)} "$@"`];
   writeFileSync(nomadCommandPath(runFolder), `${lines.join("\n")}\n`, { mode: 0o755 });
-}
-
-export function shellQuote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

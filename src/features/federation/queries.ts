@@ -6,11 +6,11 @@
 import { once } from "node:events";
 import { Worker } from "node:worker_threads";
 import { status } from "@grpc/grpc-js";
+import pLimit from "p-limit";
 import type { BeaconNetworkDefinition } from "../../api/messages/service-definition.js";
 import { CallError, type Handlers } from "../../api/server/calls.js";
 import { registryHash } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
-import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { RankResponse, RankRequest, VerifyFileResponse, VerifyFileRequest } from "./query-worker.js";
 import type { FederationRefusal, MemberStore } from "./member-store.js";
 import type { KeyPair } from "./record.js";
@@ -68,7 +68,7 @@ export function queryCalls({
  */
 class QueryWorkerThread<Q, A> {
   #thread: { worker: Worker; ended: AbortSignal } | undefined;
-  readonly #mutex = new Semaphore(1);
+  readonly #mutex = pLimit(1);
   #pendingQueryCount = 0;
 
   constructor(private readonly work: string) {}
@@ -82,7 +82,7 @@ class QueryWorkerThread<Q, A> {
       throw new CallError(`too many ${this.work}: try again in a second`, status.RESOURCE_EXHAUSTED);
     this.#pendingQueryCount += 1;
     try {
-      return await this.#mutex.run(() => this.#sendToWorker(makeRequest()));
+      return await this.#mutex(() => this.#sendToWorker(makeRequest()));
     } finally {
       this.#pendingQueryCount -= 1;
     }

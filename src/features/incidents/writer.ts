@@ -1,6 +1,7 @@
 /** While this sidecar holds the lease, it diagnoses the whole cluster and stores each change of an incident. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
+import pLimit from "p-limit";
 import { countersSubject } from "../../beacon/diagnosis/causes/counters.js";
 import { causesText } from "../../beacon/diagnosis/causes/words.js";
 import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
@@ -9,7 +10,6 @@ import { MAX_WRITES_PER_ROUND } from "../../beacon/incidents/waits.js";
 import { faultText, incidentText } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import { Semaphore } from "../../runtime/limits/semaphore.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { needsMessage } from "./limits.js";
@@ -50,13 +50,13 @@ export class Writer {
   /** These incidents can still change, or are not stored yet. They outrank KV, which a restored snapshot turns back. */
   #drafts = new Map<string, Incident>();
   #figuresAtMs = Number.NEGATIVE_INFINITY;
-  readonly #mutex = new Semaphore(1);
+  readonly #mutex = pLimit(1);
 
   constructor(private readonly deps: WriterDeps) {}
 
   /** Does nothing unless this sidecar is the writer. Rejects with ConsulError. */
   round(signal: AbortSignal): Promise<void> {
-    return this.#mutex.run(() => this.#round(signal));
+    return this.#mutex(() => this.#round(signal));
   }
 
   /**
@@ -65,7 +65,7 @@ export class Writer {
    */
   storeSent(ids: ReadonlySet<string>, signal: AbortSignal): Promise<void> {
     const { store, clock } = this.deps;
-    return this.#mutex.run(async () => {
+    return this.#mutex(async () => {
       const signing = this.deps.signing();
       const sent = store.incidents().filter(({ id }) => ids.has(id));
       for (const incident of sent.slice(0, MAX_WRITES_PER_ROUND)) {

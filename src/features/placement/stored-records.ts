@@ -2,6 +2,7 @@
  * Reads decisions, policies and traffic reports from Consul KV as bytes, which the caller must verify. The sidecar uses
  * it to serve them, and the command line uses it with --consul.
  */
+import pLimit from "p-limit";
 import { undefinedOnError } from "../../agents/agent-error.js";
 import {
   DECISIONS_PREFIX,
@@ -17,7 +18,6 @@ import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../.
 import { isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
 import { PAUSES_PREFIX } from "./leader/pause.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
-import { Semaphore } from "../../runtime/limits/semaphore.js";
 
 export interface StoredDocument {
   name: string;
@@ -117,7 +117,7 @@ export function storedRecordsInConsul(
  */
 export class SharedReadQueue<T> {
   readonly #pending = new Map<string, { result: Promise<T>; signals: (AbortSignal | undefined)[] }>();
-  readonly #mutex = new Semaphore(1);
+  readonly #mutex = pLimit(1);
 
   /**
    * Queues `read`, or joins a pending read with the same `key`. The read is skipped if all its callers have aborted.
@@ -130,12 +130,10 @@ export class SharedReadQueue<T> {
       return same.result;
     }
     const signals = [signal];
-    const result = this.#mutex
-      .run(() => {
-        for (const one of signals) if (one?.aborted !== true) return read();
-        throw new Error("all callers have aborted");
-      })
-      .finally(() => this.#pending.delete(key));
+    const result = this.#mutex(() => {
+      for (const one of signals) if (one?.aborted !== true) return read();
+      throw new Error("all callers have aborted");
+    }).finally(() => this.#pending.delete(key));
     this.#pending.set(key, { result, signals });
     return result;
   }

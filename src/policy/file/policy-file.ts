@@ -39,7 +39,7 @@ export function readPolicyWithParser(bytes: Uint8Array, read: (text: string) => 
   if (bytes.length > MAX_POLICY_BYTES)
     return parseFailure("", `is too large: ${bytes.length} bytes, limit ${MAX_POLICY_BYTES}`);
   try {
-    const { problems, unknown, ineffectiveRules, policy } = read(decodeText(bytes));
+    const { problems, unknown, ineffectiveRules, policy } = read(decodeText(withByteOrderMark(bytes)));
     if (problems.length > 0) return { ok: false, problems: truncateProblems(problems) };
     const hash = createHash("sha256").update(bytes).digest("hex");
     const found = { warnings: truncateProblems(unknown), ineffectiveRules: truncateProblems(ineffectiveRules) };
@@ -49,6 +49,12 @@ export function readPolicyWithParser(bytes: Uint8Array, read: (text: string) => 
     if (error instanceof SyntaxError) return parseFailure("", error.message);
     throw error;
   }
+}
+
+/** A policy is stored byte for byte, and releases up to 0.13 also stored UTF-16 without a mark. It begins with ASCII. */
+function withByteOrderMark(bytes: Uint8Array): Uint8Array {
+  const mark = bytes[0] === 0 ? [0xfe, 0xff] : bytes[1] === 0 ? [0xff, 0xfe] : [];
+  return Buffer.concat([Buffer.from(mark), bytes]);
 }
 
 function readAnyVersion(text: string): ValidatedFile {

@@ -2,6 +2,7 @@
  * Feeds each kind of JSON file to its command in the forms in which editors and programs save it. Every form must give
  * the same result, or an error that names the file, the line and the cause. harness/saved-forms.ts makes the forms.
  */
+import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Config } from "@oclif/core";
@@ -184,6 +185,14 @@ describe.each(Object.entries(FILE_KINDS))(
 );
 
 describe("readPolicy", () => {
+  test("opens a stored policy in UTF-16 without a byte order mark, and hashes the stored bytes", () => {
+    const little = Buffer.from('{"version":2,"name":"old","mode":"enforce"}', "utf16le");
+    for (const bytes of [little, Buffer.from(little).swap16()])
+      expect(readPolicy(bytes)).toMatchObject({
+        file: { policy: { name: "old" }, hash: createHash("sha256").update(bytes).digest("hex") },
+      });
+  });
+
   test("returns the same policy for every combination of equivalent formattings", () => {
     const number = fc.oneof(
       fc.nat(1_000),

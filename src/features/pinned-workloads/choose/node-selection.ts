@@ -6,6 +6,7 @@
  * A node must be trusted, healthy in Consul and eligible in Nomad, and must satisfy the cluster's policy and the
  * request's.
  */
+import pLimit from "p-limit";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import { isTrusted, isInService, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -26,7 +27,6 @@ import type { StopOnDisconnect } from "../job/client-stops.js";
 import type { Decisions } from "../../placement/policies/decisions.js";
 import { nodeLoads, type NomadResourceUsage } from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { ReservationStore } from "./reservations.js";
 import type { StoredTraffic } from "../../placement/stored-records.js";
 
@@ -95,7 +95,7 @@ export class NodeSelection {
   #nomadLoadsCache: { atMs: number; read: Promise<NomadResourceUsage> } | undefined;
   #faultyNodesCache: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
   /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
-  readonly #mutexes = { spawn: new Semaphore(1), move: new Semaphore(1) };
+  readonly #mutexes = { spawn: pLimit(1), move: pLimit(1) };
 
   constructor(private readonly deps: NodeSelectionDeps) {}
 
@@ -104,7 +104,7 @@ export class NodeSelection {
    * nodes. Rejects with PlacementError `no-match`, NomadError or ConsulError.
    */
   select(request: SelectionRequest, { signal }: Pick<Deadline, "signal">): Promise<NodeChoice | undefined> {
-    return this.#mutexes[request.move === undefined ? "spawn" : "move"].run(async () => {
+    return this.#mutexes[request.move === undefined ? "spawn" : "move"](async () => {
       for (;;) {
         if (signal.aborted)
           throw new PlacementError("unavailable", "the request was cancelled or timed out before a node was selected");

@@ -3,12 +3,12 @@
  * timeout only once its allocation exists. Until then it is claimed in one KV document, which all placing sidecars write
  * with check-and-set.
  */
+import pLimit from "p-limit";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { array, count, jsonString, lenient, object, string } from "../../../base/json/json-fields.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { RecordOf } from "../../../base/fields.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { uniqueStopTimeoutMs } from "./client-stops.js";
 
@@ -30,7 +30,7 @@ export interface StopClaimsDeps {
 
 export class StopClaims {
   /** A sidecar's own updates take turns, because a failed check-and-set is a Raft write too. */
-  readonly #mutex = new Semaphore(1);
+  readonly #mutex = pLimit(1);
 
   constructor(private readonly deps: StopClaimsDeps) {}
 
@@ -62,7 +62,7 @@ export class StopClaims {
   #replace(job: string, choose: (others: readonly Claim[]) => Claim | undefined, signal: AbortSignal): Promise<void> {
     const { consul, clock, self } = this.deps;
     const key = `${placementPrefix(self.nodeRef?.datacenter ?? "")}stop-timeouts`;
-    return this.#mutex.run(async () => {
+    return this.#mutex(async () => {
       for (;;) {
         const { value } = await consul.kvGet(key, { signal, consistency: "consistent" });
         const stored = CLAIMS_CODEC.read(value === null ? "[]" : Buffer.from(value.value).toString()) ?? [];

@@ -15,6 +15,7 @@
  * workload is in its job's meta, so any other sidecar can take over.
  */
 import type { Logger } from "pino";
+import pLimit from "p-limit";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import type { NomadJobs } from "../../../agents/nomad/api.js";
 import { childController } from "../../../runtime/child-signal.js";
@@ -23,7 +24,6 @@ import { Backoff, type BackoffLimits } from "../../../runtime/limits/backoff.js"
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthLog } from "../../../runtime/telemetry/health-log.js";
 import { every } from "../../../runtime/loops.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { LeftOutItems } from "../../../sidecar/self/left-out.js";
 import type { NodeSelection } from "../choose/node-selection.js";
 import type { JobPlacement } from "../job-placement.js";
@@ -107,7 +107,7 @@ export class PlacementLeader {
   #leader: LeaderState | undefined;
   /** Keyed by job ID. */
   readonly #moveStates = new Map<string, MoveState>();
-  readonly #moveSemaphore = new Semaphore(MAX_CONCURRENT_MOVES);
+  readonly #moveLimit = pLimit(MAX_CONCURRENT_MOVES);
   /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */
   #nextCheckDelayMs = CHECK_INTERVAL_MS;
   /** The promise resolves when something has changed since the last check began. */
@@ -309,10 +309,9 @@ export class PlacementLeader {
   /** Starts the move in the background, so that a slow or failing move delays no other. */
   #startMove({ id, moveDecision }: JobToMove, signal: AbortSignal): void {
     const currentSearch = () => this.#moveStates.get(id)?.search;
-    const done = this.#moveSemaphore
-      .run(() =>
-        this.#withTimeout(signal, (deadline) => this.#moves.move(id, currentSearch() === undefined, deadline, signal)),
-      )
+    const done = this.#moveLimit(() =>
+      this.#withTimeout(signal, (deadline) => this.#moves.move(id, currentSearch() === undefined, deadline, signal)),
+    )
       .catch((error: unknown) => {
         this.#logJobFailure(id, error);
         // An outage needs no backoff: the next check tries again.

@@ -5,13 +5,13 @@
  * checks it again before each change. The other sidecars wait with a blocking query and need no session.
  * Only a process that can read Nomad takes or keeps the lock.
  */
+import pLimit from "p-limit";
 import * as json from "../../../base/json/json-fields.js";
 import type { ConsulConnection } from "../../../agents/consul/connect.js";
 import { CONTROLLER_NODE, placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../../sidecar/self/self.js";
 import { stringEnum } from "../../../base/fields.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { LeaderReport } from "./leader-report.js";
 import type { NomadAccess } from "./nomad-access.js";
 
@@ -105,7 +105,7 @@ export class LeaderLock {
   #pendingRenewal: Promise<void> | undefined;
   readonly #reports: (() => LeaderReport)[] = [];
   /** Two loops publish, and an older value must not overwrite a newer one. */
-  readonly #publishing = new Semaphore(1);
+  readonly #publishing = pLimit(1);
 
   constructor(private readonly deps: LeaderLockDeps) {}
 
@@ -191,7 +191,7 @@ export class LeaderLock {
   /** Writes the lock's value if this process leads and the value has changed. Rejects with ConsulError. */
   publish(signal: AbortSignal): Promise<void> {
     const { consul, self } = this.deps;
-    return this.#publishing.run(async () => {
+    return this.#publishing(async () => {
       const state = this.#state;
       if (state.role !== "leader" || this.#session === undefined || self.nodeRef === undefined) return;
       const value = this.#lockValue(self.nodeRef.node, state.withoutNode);

@@ -1,5 +1,6 @@
 /** Serves traffic reports and monthly totals: as documents for commands, which verify them, and summed for the web UI. */
 import { status } from "@grpc/grpc-js";
+import pLimit from "p-limit";
 import { BillsDefinition } from "../../../api/messages/service-definition.js";
 import { CallError, grpcService } from "../../../api/server/calls.js";
 import type { FeatureCalls } from "../../../api/server/feature-calls.js";
@@ -12,7 +13,6 @@ import {
 } from "../../../api/server/http-route.js";
 import { NAME_RULE } from "../../../base/fields.js";
 import type { ibrl } from "../../../proto/messages.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import type { MonthSummary } from "./month-summary.js";
 import type { BillQuery, UsageStore } from "./stored-usage.js";
 
@@ -23,7 +23,7 @@ const NOT_JOINED = "this sidecar has not joined a cluster yet";
 /** `openStore` returns undefined until the node has joined. The code that reads is loaded by the first call. */
 export function billCalls(openStore: () => UsageStore | undefined): FeatureCalls {
   // Any client can call, so all calls together read only one node at a time from Consul.
-  const mutex = new Semaphore(1);
+  const mutex = pLimit(1);
   const service = grpcService(BillsDefinition, {
     Read: async (request, { signal }, send) => {
       const store = openStore();
@@ -31,7 +31,7 @@ export function billCalls(openStore: () => UsageStore | undefined): FeatureCalls
       const { readStoredUsage } = await import("./stored-usage.js");
       const nodes = readStoredUsage(store, parseQuery(request), { signal });
       for (;;) {
-        const next = await mutex.run(() => nodes.next());
+        const next = await mutex(() => nodes.next());
         if (next.done === true) return;
         const { trustedKey = "", rotations, terms, documents, isAssumedJobless = false, ...node } = next.value;
         // A command up to release 0.8 would take such a node for one whose reports are missing.

@@ -3,10 +3,10 @@ import { execFile } from "node:child_process";
 import { readdir, readFile } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
 import { promisify } from "node:util";
+import pLimit from "p-limit";
 import { COUNTER_SOURCES } from "../../../beacon/diagnosis/causes/sources.js";
 import type { SlowPort } from "../../../beacon/records/record.js";
 import { DEVICE_RULE } from "../../../base/fields.js";
-import { Semaphore } from "../../../runtime/limits/semaphore.js";
 import { type Kernel, READ_COUNTER } from "./kernel-formats.js";
 
 export interface HostKernel extends Kernel {
@@ -60,8 +60,8 @@ export const LINUX: HostKernel = {
  * them all, because each request to Consul checks the token file.
  */
 export function withSerialReads(kernel: HostKernel): HostKernel {
-  const reads = new Semaphore(1);
-  return { ...kernel, file: (path) => reads.run(() => kernel.file(path)) };
+  const reads = pLimit(1);
+  return { ...kernel, file: (path) => reads(() => kernel.file(path)) };
 }
 
 /**

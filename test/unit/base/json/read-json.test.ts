@@ -11,7 +11,7 @@ const fault = (text: string | Uint8Array): string => {
 };
 
 describe("readJson", () => {
-  test("reads any value in UTF-8 and UTF-16, with or without a byte order mark, and with CRLF", () => {
+  test("reads any value in UTF-8, with a byte order mark, in UTF-16 and with CRLF", () => {
     fc.assert(
       fc.property(fc.json(), fc.constantFrom(0, 1, "\t"), (text, indent) => {
         const spelled = JSON.stringify(JSON.parse(text), undefined, indent);
@@ -22,9 +22,6 @@ describe("readJson", () => {
           Buffer.from(spelled.replaceAll("\n", "\r\n")),
           utf16(spelled),
           utf16(spelled).swap16(),
-          ...(spelled.length > 1 && spelled.charCodeAt(1) < 128
-            ? [utf16(spelled, ""), utf16(spelled, "").swap16()]
-            : []),
         ];
         for (const form of forms) expect(readJson(form)).toEqual(value);
       }),
@@ -94,6 +91,8 @@ describe("readJson", () => {
     [" \n", "is empty"],
     ['{"a": {"b": 1},\n "\\u0061": 2}', 'line 2: "a" is there twice. Join the two, or delete one'],
     ["[".repeat(1_000_000), "line 1: there are more than 100 brackets inside each other"],
+    [utf16('{"a":1}', ""), "line 1: this is UTF-16 without a byte order mark. Save it as UTF-8"],
+    [utf16("[]", "").swap16(), "line 1: this is UTF-16 without a byte order mark. Save it as UTF-8"],
     [Buffer.from([0x7b, 0xff, 0x7d]), "is not a text in UTF-8 or UTF-16. Save it as UTF-8"],
   ])("rejects %j with the line and the likely cause", (text, message) => {
     expect(fault(text)).toBe(message);

@@ -1,10 +1,10 @@
 /** Serves /page/placement. All visitors share its reads of Consul and Nomad, and it reads nothing without a visitor. */
+import pLimit from "p-limit";
 import { NomadError } from "../../../../agents/nomad/api.js";
 import { READ_METHODS, type Routes } from "../../../../api/server/http-route.js";
 import type { ClusterCache } from "../../../../beacon/quality/cluster-cache.js";
 import { hasVisibleValues, type NodeView } from "../../../../beacon/trust/node-view.js";
 import { nodesWithWarnings } from "../../../../policy/node-warnings.js";
-import { Semaphore } from "../../../../runtime/limits/semaphore.js";
 import { PlacementError } from "../../../placement/placement-error.js";
 import type { StoredDocument, StoredRecords } from "../../../placement/stored-records.js";
 import { selectorsOf, servicesOf } from "../../../placement/targets/target.js";
@@ -50,7 +50,7 @@ export function placementRoute(deps: PlacementRouteDeps): Routes {
 export class PlacementReader {
   readonly #nomad: NomadCache;
   readonly #policies: NamedPolicies;
-  readonly #mutex = new Semaphore(1);
+  readonly #mutex = pLimit(1);
   #snapshot: Snapshot | undefined;
 
   constructor(private readonly deps: PlacementRouteDeps) {
@@ -60,7 +60,7 @@ export class PlacementReader {
 
   /** An unknown name gets the first policy, so that invented names cause no reads. Rejects with ConsulError or LedgerError. */
   read(wanted: string, signal?: AbortSignal): Promise<PagePlacement> {
-    return this.#mutex.run(async () => {
+    return this.#mutex(async () => {
       // While Consul hangs, the requests that visitors have given up must not pile up.
       signal?.throwIfAborted();
       if (this.#snapshot === undefined || this.deps.clock.monoMs() >= this.#snapshot.expiresAtMs)

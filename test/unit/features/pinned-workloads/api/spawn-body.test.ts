@@ -25,7 +25,7 @@ describe("POST /spawn", () => {
   test("accepts a body in UTF-16 or with a byte order mark, and names the line of a syntax error", async () => {
     const text = JSON.stringify(ORDER);
     const { requestId: _, ...order } = (await post(text)).order as SpawnSpec;
-    for (const body of [`\ufeff${text}`, Buffer.from(text, "utf16le")])
+    for (const body of [`\ufeff${text}`, Buffer.from(`\ufeff${text}`, "utf16le")])
       expect(await post(body)).toMatchObject({ status: 200, order });
     expect(await post('{\n"image_ref": "nginx",\n}')).toMatchObject({
       status: 400,
