@@ -177,14 +177,16 @@ test(
     expect(total.bytesOut).toBeLessThan(28 * MB * 1.1);
     expect(total.bytesIn).toBeGreaterThan(2 * MB);
     expect(total.bytesIn).toBeLessThan(2 * MB * 1.1 + 500_000);
-    const bytesOf = (peer?: string) =>
+    const bytesOf = (peer: string) =>
       document.pairs
-        .filter((pair) => peer === undefined || pair.peer === peer)
+        .filter((pair) => pair.peer === peer)
         .reduce((bytes, { bytesIn, bytesOut }) => bytes + bytesIn + bytesOut, 0);
+    // What the node receives from the internet is free.
+    const bytesToInternet = document.pairs.reduce((left, { bytesOut }) => left - bytesOut, total.bytesOut);
     const costs =
       bytesOf("node-2") * PRICES_TO["node-2"] +
       bytesOf("node-3") * PRICES_TO["node-3"] +
-      (total.bytesIn + total.bytesOut - bytesOf()) * PRICES_TO.others;
+      bytesToInternet * PRICES_TO.others;
     expect(Number(total.amountUsd)).toBeCloseTo(costs / 1e15, 12);
     // The peers confirm nearly all traffic, except that of the client outside the cluster.
     const of = (peer: string) => document.pairs.filter((pair) => pair.peer === peer);
@@ -224,6 +226,13 @@ test(
     expect(text.stdout).toMatch(
       /NODE +IN +OUT +PRICE\/GB +AMOUNT +CONFIRMED +PEERS +NOTE\nnode-1 +2\.\d\d MB +\d\d\.\d MB +- +\$0\.000\d+\+ .+ ports only\n/,
     );
+
+    // In a terminal, the plain command sums this month by job.
+    const plain = `${process.execPath} ${join(projectRoot(), "bin/run.js")} cluster usage --grpc-addr ${grpc}`;
+    const shown = await promisify(execFile)("script", ["-qec", plain, "/dev/null"], {
+      env: { ...plainEnvironment(), NO_COLOR: "1" },
+    });
+    expect(shown.stdout).toMatch(/^Traffic in \w+ \d{4} \(UTC\), by job:\s+JOB .*\(remainder\)/s);
 
     // The node's state directory has the same totals, but not the peers' confirmations.
     const kept = JSON.parse(

@@ -21,7 +21,7 @@ export interface NamedPrice {
 /** A destination that is not listed has the node's base price from its beacon. */
 export interface Prices extends Readonly<Partial<Record<Destination, number>>> {
   ranges?: readonly NamedPrice[];
-  /** Incoming bytes that are not listed cost the same as outgoing ones. */
+  /** Incoming bytes that are not listed are free from the internet, and otherwise cost the same as outgoing ones. */
   incoming?: readonly NamedPrice[];
 }
 
@@ -60,23 +60,28 @@ export function destinationName({ to, range }: PricedEnd): string {
 }
 
 /** Returns the price of the bytes that the node sends to this end, or receives from it. */
-export function trafficPrice({ beacon, state }: PricedNode, end: PricedEnd, direction: "in" | "out"): Price {
-  const listed = listedPrice(state?.record.prices ?? {}, end, direction);
+export function trafficPrice(node: PricedNode, end: PricedEnd, direction: "in" | "out"): Price {
+  const outgoing = outgoingPrice(node, end);
+  if (direction === "out" || end.to === "same-node") return outgoing;
+  const { incoming } = node.state?.record.prices ?? {};
+  const listed = priceNamed(destinationName(end), incoming) ?? priceNamed(ALL_INCOMING, incoming);
+  if (listed !== undefined) return { priceMicroUsdPerGb: listed };
+  // A free download keeps the mark of a default price, so that a node without any price still shows no amount.
+  return end.to === "internet" ? { ...outgoing, priceMicroUsdPerGb: 0 } : outgoing;
+}
+
+function outgoingPrice({ beacon, state }: PricedNode, end: PricedEnd): Price {
+  const listed = listedPrice(state?.record.prices ?? {}, end);
   if (listed !== undefined) return { priceMicroUsdPerGb: listed };
   const { priceMicroUsdPerGb, isDefaultPrice } = beacon?.record ?? {};
   return priceMicroUsdPerGb === undefined ? {} : { priceMicroUsdPerGb, ...(isDefaultPrice && { isDefaultPrice }) };
 }
 
-/** Returns undefined if the traffic has the base price. Traffic that stays on the node is free. */
-export function listedPrice(prices: Prices, end: PricedEnd, direction: "in" | "out"): number | undefined {
+/** Returns the price of outgoing bytes, or undefined if they have the base price. Traffic that stays on the node is free. */
+export function listedPrice(prices: Prices, end: PricedEnd): number | undefined {
   const { to } = end;
   if (to === "same-node") return 0;
-  const name = destinationName(end);
-  if (direction === "in")
-    return (
-      priceNamed(name, prices.incoming) ?? priceNamed(ALL_INCOMING, prices.incoming) ?? listedPrice(prices, end, "out")
-    );
-  if (to === "range") return priceNamed(name, prices.ranges);
+  if (to === "range") return priceNamed(destinationName(end), prices.ranges);
   return to === "other-node" || to === "unknown" ? undefined : prices[to];
 }
 

@@ -1,5 +1,6 @@
 import { writeFile } from "node:fs/promises";
 import { Args, Flags } from "@oclif/core";
+import { MAX_EXPORT_FILE_BYTES } from "../../base/node/read-file.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
 import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
@@ -9,9 +10,10 @@ import { parseSinceFlag, parseTimeFlag } from "../../cli/command/flags/time-flag
 import { readStatementsFromCluster } from "../../cli/usage/usage-source.js";
 import { readStatementsFromFile, readStatementsFromStateDir } from "../../cli/usage/usage-statements.js";
 import { UNKNOWN_NAME_HINT, resolveWorkloadName } from "../../cli/sources/workload-id.js";
+import { formatBytes } from "../../cli/terminal/format-values.js";
 import { jsonChunks } from "../../cli/terminal/json-chunks.js";
 import { printable } from "../../cli/terminal/printable.js";
-import { wrapFor } from "../../cli/terminal/wrap.js";
+import { printWarning, wrapFor } from "../../cli/terminal/wrap.js";
 import { type Dimension, DIMENSIONS, isOfWorkload, usageDocument } from "../../cli/usage/usage.js";
 import { usageCsv } from "../../cli/usage/usage-csv.js";
 import { missingLines, rejectedReportLine, usageTable } from "../../cli/usage/usage-table.js";
@@ -19,11 +21,13 @@ import { type BillRow, billRows } from "../../features/traffic/bill/rows.js";
 import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
 import { consulNameOf } from "../../cli/sources/nomad-names.js";
 
+const DEFAULT_DIMENSIONS = "period,node,workload";
+
 export default class ClusterUsage extends PlainCommand {
   static override summary = "Show network traffic and its cost for each workload.";
   static override description =
     "IBRL counts traffic only if you have installed it with --traffic-meter nft " +
-    "(docs/how-to/report-traffic.md).\n\n" +
+    "(docs/how-to/report-traffic.md). In a terminal, the plain command shows this month by job.\n\n" +
     "IN and OUT are the bytes of the IP packets to and from the workload, as counted by its node's kernel. " +
     "AMOUNT is the cost of those bytes, at the node's price for their destination at that time. " +
     "A + marks an incomplete amount, and NOTE or a line below the table says why. " +
@@ -39,11 +43,10 @@ export default class ClusterUsage extends PlainCommand {
     "If a report fails verification, the command names it, leaves it out of the totals, and exits with code 3.";
   static override examples = this.examplesWith(
     "",
-    "--since this-month --by job",
     "--since last-month --until this-month --by namespace,destination",
     "ibrl-1f2e3d4c5b6a79880011 --since 6h",
     "--by node,workload --since 24h",
-    "--since 2026-11-01 --until 2026-12-01 --by job --remainder --csv -o november.csv",
+    "--since 2026-11-01 --until 2026-12-01 --by job --csv -o november.csv",
     "--json -o usage.json",
     "--from usage.json --trust keys.txt --by node",
   );
@@ -56,8 +59,7 @@ export default class ClusterUsage extends PlainCommand {
   static override flags = {
     ...sourceFlags,
     by: Flags.string({
-      summary: `Fields to group the rows by, separated by commas: ${DIMENSIONS.join(", ")}.`,
-      default: "period,node,workload",
+      summary: `Fields to group the rows by, separated by commas: ${DIMENSIONS.join(", ")}. Default: ${DEFAULT_DIMENSIONS}.`,
       helpValue: "LIST",
     }),
     since: Flags.string({
@@ -74,7 +76,8 @@ export default class ClusterUsage extends PlainCommand {
       ...repeatable,
     }),
     remainder: Flags.boolean({
-      summary: "Include the traffic that belongs to no job. Default: on for the table, and off for CSV and JSON.",
+      summary: "Include the traffic that belongs to no job. This is on by default.",
+      default: true,
       allowNo: true,
     }),
     csv: Flags.boolean({ summary: "Print CSV, with traffic in bytes and amounts in US dollars.", exclusive: ["json"] }),
@@ -100,12 +103,17 @@ export default class ClusterUsage extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(ClusterUsage);
-    const by = parseDimensions(flags.by);
     const nowMs = Date.now();
     const isOffline = flags["state-dir"] !== undefined || flags.from !== undefined;
+    const given = flags.workload ?? [];
+    const isTerminalTable = process.stdout.isTTY && !this.jsonEnabled() && !flags.csv && flags.output === undefined;
+    const isNarrowed = given.length > 0 || (flags.by ?? flags.since ?? flags.until) !== undefined;
+    // The rows of every period would fill thousands of lines, even in a small cluster.
+    const isOverview = isTerminalTable && !isOffline && !isNarrowed;
+    const by = parseDimensions(flags.by ?? (isOverview ? "job" : DEFAULT_DIMENSIONS));
     const query = {
       ...(flags.node === undefined ? {} : { node: isOffline ? flags.node : await consulNameOf(flags.node) }),
-      fromMs: parseSinceFlag(flags.since, nowMs) ?? 0,
+      fromMs: parseSinceFlag(isOverview ? "this-month" : flags.since, nowMs) ?? 0,
       toMs: parseTimeFlag("--until", flags.until, nowMs) ?? 0,
     };
     const readUsage = async (monthlyTotals: BillQuery["monthlyTotals"]) => {
@@ -122,18 +130,17 @@ export default class ClusterUsage extends PlainCommand {
     };
     // A monthly total knows only jobs, so an allocation or a single run is looked up in the traffic reports.
     let read = await readUsage(by.includes("allocation") ? "never" : "if-needed");
-    const given = flags.workload ?? [];
     let rows = given.length === 0 ? [] : billRows(read, nowMs);
     if (read.months?.length && !given.every((id) => rows.some(({ job, name }) => id === job || id === name))) {
       read = await readUsage("never");
       rows = billRows(read, nowMs);
     }
     const workloads = await this.#resolveWorkloads(given, rows, flags);
-    const withRemainder = flags.remainder ?? !(this.jsonEnabled() || flags.csv);
-    const document = usageDocument(read, by, workloads, nowMs, { withRemainder });
+    const document = usageDocument(read, by, workloads, nowMs, { withRemainder: flags.remainder });
     if (document.rejected.length > 0) process.exitCode = EXIT.verification;
+    if (isOverview) this.log(`Traffic in ${monthName(nowMs)} (UTC), by job:`);
     const text = () => (flags.csv ? `${usageCsv(document)}\r\n` : `${usageTable(document, stdoutTableOptions())}\n`);
-    if (flags.output !== undefined) await writeFile(flags.output, this.jsonEnabled() ? jsonChunks(document) : text());
+    if (flags.output !== undefined) await writeFile(flags.output, this.jsonEnabled() ? exportChunks(document) : text());
     else if (!this.jsonEnabled()) process.stdout.write(flags.csv ? text() : wrapFor(process.stdout, text()));
     if (flags.csv || flags.output !== undefined)
       for (const line of [...missingLines(document), ...document.rejected.map(rejectedReportLine)])
@@ -142,7 +149,7 @@ export default class ClusterUsage extends PlainCommand {
   }
 
   override logJson(document: object): void {
-    for (const chunk of jsonChunks(document)) process.stdout.write(chunk);
+    for (const chunk of exportChunks(document)) process.stdout.write(chunk);
   }
 
   /** Returns the given names and IDs, together with the job IDs that the names stand for. */
@@ -156,6 +163,24 @@ export default class ClusterUsage extends PlainCommand {
     }
     return workloads;
   }
+}
+
+/** Yields the JSON, and then warns if --from could not read it. */
+function* exportChunks(document: object): Iterable<string> {
+  let sizeBytes = 0;
+  for (const chunk of jsonChunks(document)) {
+    sizeBytes += Buffer.byteLength(chunk);
+    yield chunk;
+  }
+  if (sizeBytes > MAX_EXPORT_FILE_BYTES)
+    printWarning(
+      `this export has ${formatBytes(sizeBytes)}, but --from reads at most ${formatBytes(MAX_EXPORT_FILE_BYTES)}. ` +
+        "To verify it offline, export a shorter range, or each node with --node.",
+    );
+}
+
+function monthName(atMs: number): string {
+  return new Date(atMs).toLocaleDateString("en-US", { month: "long", year: "numeric", timeZone: "UTC" });
 }
 
 function parseDimensions(text: string): Dimension[] {

@@ -114,7 +114,7 @@ export class AddressBook {
     const ranges = this.#rangesWith(address);
     // Within a region, the price of a member's zone wins, so that a range for the whole private network does not hide it.
     const isInOtherRegion = ranges.some(({ isRegion }) => isRegion);
-    if (!isInOtherRegion && listedPrice(own?.prices ?? {}, end, "out") !== undefined) return end;
+    if (!isInOtherRegion && listedPrice(own?.prices ?? {}, end) !== undefined) return end;
     const range = ranges[0]?.name;
     if (range === undefined) return end;
     const to = DESTINATIONS.find((destination) => destination === range);

@@ -1,4 +1,4 @@
-import { trafficPrice } from "../../../../src/beacon/records/prices.js";
+import { type Price, type Prices, trafficPrice } from "../../../../src/beacon/records/prices.js";
 import { resolveSettings } from "../../../../src/settings.js";
 import { parsePrice } from "../../../../src/sidecar/measure/price.js";
 import { parseTariff } from "../../../../src/sidecar/measure/tariff.js";
@@ -50,6 +50,22 @@ describe("parseTariff", () => {
     [["", "", "a=10.0.0.0/8,b=10.0.0.0/8"], "has two names"],
   ])("refuses %j: %s", (texts, why) => {
     expect(() => parse(...texts)).toThrow(why);
+  });
+
+  test.each<[string, Price, Prices, Price]>([
+    ["only a base price", { priceMicroUsdPerGb: 90_000 }, {}, { priceMicroUsdPerGb: 0 }],
+    ["a price for uploads", { priceMicroUsdPerGb: 10_000 }, { internet: 120_000 }, { priceMicroUsdPerGb: 0 }],
+    ["a price for downloads", {}, { incoming: [{ name: "internet", microUsdPerGb: 7 }] }, { priceMicroUsdPerGb: 7 }],
+    [
+      "a price for all incoming bytes",
+      {},
+      { incoming: [{ name: "all", microUsdPerGb: 5 }] },
+      { priceMicroUsdPerGb: 5 },
+    ],
+    ["no price", { priceMicroUsdPerGb: 1, isDefaultPrice: true }, {}, { priceMicroUsdPerGb: 0, isDefaultPrice: true }],
+  ])("prices a download from the internet on a node with %s", (_, base, prices, expected) => {
+    const node = { beacon: { record: base }, state: { record: { prices } } };
+    expect(trafficPrice(node, { to: "internet" }, "in")).toEqual(expected);
   });
 
   test.each([
