@@ -11,6 +11,8 @@ export const testCache = () => join(process.env.XDG_CACHE_HOME || join(homedir()
 /** A check exits with this code if it has nothing to examine on this machine. */
 export const NOT_RUN = 77;
 
+export const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"];
+
 export const JEST_NODE_FLAGS = ["--experimental-vm-modules", "--disable-warning=ExperimentalWarning"];
 
 /**
@@ -45,13 +47,12 @@ export function passThrough([command, ...args], { env = process.env, onSpawn = (
       child.stdout.pipe(process.stdout, { end: false });
       createInterface({ input: child.stdout }).on("line", onLine);
     }
-    const signals = ["SIGINT", "SIGTERM", "SIGHUP"];
     const forward = (signal) => child.kill(signal);
-    for (const signal of signals) process.on(signal, forward);
+    for (const signal of SIGNALS) process.on(signal, forward);
     onSpawn(child);
     child.once("error", reject);
     child.once("close", (code, signal) => {
-      for (const name of signals) process.removeListener(name, forward);
+      for (const name of SIGNALS) process.removeListener(name, forward);
       resolve(code ?? 128 + constants.signals[signal]);
     });
   });

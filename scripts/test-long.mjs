@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from "node:fs";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
-import { root } from "./children.mjs";
+import { root, SIGNALS } from "./children.mjs";
 import { checkOutHead } from "./long/checkout.mjs";
 import { measurePressure } from "./long/pressure.mjs";
 import { RunRecord } from "./long/record.mjs";
@@ -82,7 +82,7 @@ async function run(suites, options) {
   mkdirSync(RESULTS, { recursive: true });
   console.log(`Testing ${commit.slice(0, 8)}${lacksEdits ? ", without your uncommitted edits" : ""}.`);
   console.log(`The suites need about ${plannedMinutes(suites)} minutes: ${namesOf(suites).join(", ")}.`);
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
+  for (const signal of SIGNALS)
     process.on(signal, () => {
       isInterrupted = true;
       for (const child of children) child.kill(signal);

@@ -8,7 +8,7 @@ import { basename, join } from "node:path";
 import { isDeepStrictEqual, parseArgs } from "node:util";
 import { createProgress, inBackground } from "../src/dev/progress.js";
 import { check } from "./check.mjs";
-import { capture, JEST_NODE_FLAGS, passThrough, root } from "./children.mjs";
+import { capture, JEST_NODE_FLAGS, passThrough, root, SIGNALS } from "./children.mjs";
 import { nameRun, runDirectoriesOf } from "./jest/kept-logs.mjs";
 import { isMainScenario, isSlow, isUnit, stagesOnAgents } from "./jest/lanes.mjs";
 import { startSampling } from "./jest/sampling.mjs";
@@ -147,6 +147,9 @@ async function runJest({ files, parallel }) {
   ];
   let hung = false;
   let watch;
+  // After a signal, jest can also exit with 1, which looks like an ordinary failure.
+  const interrupt = () => (interrupted = true);
+  for (const signal of SIGNALS) process.on(signal, interrupt);
   const code = await passThrough([...JEST, ...flags, "--runTestsByPath", ...files], {
     // On a terminal, jest redraws its status over the lines of the other jests. It prints no status to a pipe.
     onLine: () => {},
@@ -162,6 +165,7 @@ async function runJest({ files, parallel }) {
     },
   });
   clearInterval(watch);
+  for (const signal of SIGNALS) process.off(signal, interrupt);
   const result = existsSync(resultFile) ? JSON.parse(readFileSync(resultFile, "utf8")) : undefined;
   rmSync(directory, { recursive: true, force: true });
   if (hung) summary.fail("jest did not end: a test left something open (--detectOpenHandles names it)");

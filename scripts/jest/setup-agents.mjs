@@ -1,10 +1,8 @@
 // Jest's global set-up for the tests on real agents.
 import { join } from "node:path";
 import { createProgress } from "../../src/dev/progress.js";
-import { root } from "../children.mjs";
+import { root, SIGNALS } from "../children.mjs";
 import setUpCommand from "./setup-command.mjs";
-
-const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"];
 
 export default async function setUpAgents() {
   await setUpCommand();
