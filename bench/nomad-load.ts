@@ -3,38 +3,35 @@
  * server with imitated clients. Run it as root in a network namespace of its own: `unshare -n node nomad-load.js`.
  * NOMAD_BIN must name Nomad 1.11, whose clients are imitated.
  */
-import { execFileSync } from "node:child_process";
-import { loadavg, networkInterfaces } from "node:os";
+import { loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { findBinary } from "../src/dev/binaries/binaries.js";
 import { childController } from "../src/runtime/child-signal.js";
 import { builtProject } from "../test/harness/built-cli.js";
 import { quiet, testRunFolder } from "../test/harness/cluster.js";
 import { removeGroups } from "../test/harness/control-groups.js";
-import { pathOfTool } from "../test/harness/needs.js";
 import { builtRelease, LAST_RELEASE } from "../test/harness/released.js";
 import { ImitatedCluster } from "./nomad-load/cluster.js";
-import { MIN_NODES } from "./nomad-load/records.js";
-import { startServers } from "./nomad-load/servers.js";
+import { prepareNamespace, startServers } from "./nomad-load/servers.js";
 import { type Figures, type Scenario, Trial } from "./nomad-load/trial.js";
 import { type Report, runBench } from "./report.js";
 
-const SCENARIOS: Record<string, Omit<Scenario, "nodes">> = {
+const SCENARIOS: Record<string, Omit<Scenario, "nodes" | "policies">> = {
   // With the three system jobs, each node has 35 allocations.
   cluster: { finished: { own: 32, others: 32 }, newWork: "others", hasMeter: false, hasPlacement: true },
+  failover: { finished: { own: 0, others: 0 }, newWork: "others", hasMeter: false, hasPlacement: true },
   quiet: { finished: { own: 300, others: 0 }, newWork: "others", hasMeter: true, hasPlacement: false },
   busy: { finished: { own: 1_500, others: 0 }, newWork: "own", hasMeter: true, hasPlacement: false },
 };
 
 // A blocking query of five minutes can take 319 s, so a shorter count could miss its response.
-const DEFAULTS = { scenario: "cluster", nodes: 50, "warm-up": 60, seconds: 320 };
+const DEFAULTS = { scenario: "cluster", nodes: 50, policies: 1, "warm-up": 60, seconds: 320 };
 type Flags = typeof DEFAULTS;
 
 async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
-  const { nodes } = flags;
+  const { nodes, policies } = flags;
   const scenario = SCENARIOS[flags.scenario];
   if (scenario === undefined) throw new RangeError(`--scenario must be one of ${Object.keys(SCENARIOS).join(", ")}.`);
-  if (nodes < MIN_NODES) throw new RangeError(`--nodes must be at least ${MIN_NODES}.`);
   prepareNamespace();
   const consul = await findBinary("consul", { env: process.env, progress: quiet });
   const nomad = await findBinary("nomad", { env: process.env, progress: quiet });
@@ -44,7 +41,7 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
   const trials = await Promise.all(
     versions.map(async ({ project, host, run }) => {
       const servers = await startServers(host, { consul: consul.path, nomad: nomad.path }, run);
-      return new Trial(project, { nodes, ...scenario }, new ImitatedCluster(servers, running.signal), run);
+      return new Trial(project, { nodes, policies, ...scenario }, new ImitatedCluster(servers, running.signal), run);
     }),
   );
   try {
@@ -71,12 +68,6 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
     for (const { controlGroup } of trials.flatMap(({ daemons }) => daemons)) await removeGroups(controlGroup);
     for (const { run } of versions) await run.remove();
   }
-}
-
-/** The servers take the default ports, and the traffic meter adds rules to the firewall. */
-function prepareNamespace(): void {
-  if (Object.keys(networkInterfaces()).length > 0) throw new Error("Run this benchmark as root with `unshare -n`.");
-  execFileSync(pathOfTool("ip"), ["link", "set", "lo", "up"]);
 }
 
 async function countAtRest(trials: readonly Trial[], flags: Flags, signal: AbortSignal) {

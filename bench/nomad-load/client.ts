@@ -2,7 +2,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Workload } from "../../src/beacon/records/record.js";
-import { filler, type JobKind } from "./jobs.js";
+import { CLIENT_RESOURCES, filler, type JobKind } from "./jobs.js";
 import { goNow, type NomadRpc } from "./nomad-rpc.js";
 import type { ServerApi } from "./servers.js";
 
@@ -147,8 +147,8 @@ export class ImitatedClient {
         qemu: driver(false),
       },
       NodeResources: {
-        Cpu: { CpuShares: 96_000, TotalCpuCores: 1, ReservableCpuCores: [0] },
-        Memory: { MemoryMB: 131_072 },
+        Cpu: { CpuShares: CLIENT_RESOURCES.cpuMhz, TotalCpuCores: 1, ReservableCpuCores: [0] },
+        Memory: { MemoryMB: CLIENT_RESOURCES.memoryMb },
         Disk: { DiskMB: 1_000_000 },
         Networks: [{ Mode: "host", Device: "eth0", IP: address, CIDR: `${address}/32`, MBits: 10_000 }],
         NodeNetworks: [{ Mode: "host", Device: "eth0", Addresses }],

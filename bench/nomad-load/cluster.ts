@@ -16,6 +16,8 @@ const MAX_HELD_ALLOCATIONS = 50;
 const WAIT_TIMEOUT_MS = 1_800_000;
 
 export class ImitatedCluster {
+  /** The times of `performance.now()` at which IBRL wrote to a client's metadata. */
+  readonly metadataWritesAtMs: number[] = [];
   readonly #clients = new Map<string, ImitatedClient>();
 
   constructor(
@@ -27,7 +29,7 @@ export class ImitatedCluster {
     return [...this.#clients.values()][0] as ImitatedClient;
   }
 
-  get #otherClients(): ImitatedClient[] {
+  get otherClients(): ImitatedClient[] {
     return [...this.#clients.values()].slice(1);
   }
 
@@ -47,7 +49,7 @@ export class ImitatedCluster {
   /** Publishes the records of all imitated sidecars, and then renews them in turns. */
   async startPublishing(): Promise<void> {
     const { consul } = this.servers;
-    const ring = this.#otherClients;
+    const ring = this.otherClients;
     await forEachConcurrently(ring, 16, async (client) => {
       await pinKey(consul, client);
       await publishRecords(consul, client, ring);
@@ -80,7 +82,7 @@ export class ImitatedCluster {
   }
 
   countHealthy(kind: JobKind, zone?: string): number {
-    return this.#otherClients
+    return this.otherClients
       .filter((client) => zone === undefined || client.zone === zone)
       .flatMap(({ healthy, running }) => [...healthy].filter((id) => running.get(id)?.taskGroup === kind)).length;
   }
@@ -102,6 +104,7 @@ export class ImitatedCluster {
       nomad: {
         "/v1/client/metadata": async (body) => {
           const { NodeID, Meta } = JSON.parse(body) as { NodeID: string; Meta: Record<string, string | null> };
+          this.metadataWritesAtMs.push(performance.now());
           this.#inBackground(this.#clients.get(NodeID)?.setMeta(Meta));
           return { Meta };
         },
@@ -125,7 +128,7 @@ export class ImitatedCluster {
             const Tags = { role: "node", dc: "dc1", id, build: server.Tags.build };
             return { ...server, Name: name, Addr: address, Tags };
           };
-          return [server, ...this.#otherClients.map(member)];
+          return [server, ...this.otherClients.map(member)];
         },
       },
     };

@@ -17,6 +17,7 @@ export const INSTALLED_ENV = {
   MALLOC_ARENA_MAX: "1",
   IBRL_BEACON_EVENTS: "off",
 };
+export const CONTROLLER_FLAGS = ["--nomad-policies=cost-optimized,*"];
 const SAMPLE_INTERVAL_MS = 200;
 
 export class Daemon {

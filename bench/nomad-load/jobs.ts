@@ -5,6 +5,7 @@ import { REAL_NODE } from "./servers.js";
 
 export const POLICY = "near-db";
 export const SERVICE_COUNT = 3;
+export const CLIENT_RESOURCES = { cpuMhz: 96_000, memoryMb: 131_072 };
 
 /** The name of a job's only group, which tells an imitated client what to do with an allocation. */
 export type JobKind = "system" | "service" | "following" | "batch" | "finished";
@@ -28,6 +29,21 @@ export function serviceJob(id: string, kind: "service" | "following") {
     Constraints: [realNode("!=")],
     TaskGroups: [{ ...group(kind), Count: SERVICE_COUNT, ShutdownDelay: 5e9, Networks, Services }],
     ...(kind === "following" && { Meta: { ibrl_follow_ranks: "true" }, Affinities: rankAffinities(POLICY) }),
+  };
+}
+
+/** Reserves a share of one client's CPU and memory. */
+export function loadJob(client: string, share: number) {
+  const Resources = {
+    CPU: Math.round(share * CLIENT_RESOURCES.cpuMhz),
+    MemoryMB: Math.round(share * CLIENT_RESOURCES.memoryMb),
+  };
+  const { Name, Tasks } = group("system");
+  return {
+    ID: `load-${client}`,
+    Type: "service",
+    Constraints: [{ LTarget: "${node.unique.name}", Operand: "=", RTarget: client }],
+    TaskGroups: [{ Name, Tasks: Tasks.map((task) => ({ ...task, Resources })), Update: { MaxParallel: 0 } }],
   };
 }
 

@@ -10,8 +10,6 @@ import type { ServerApi } from "./servers.js";
 
 /** A node probes the nodes that come this many places after it. */
 const PEER_STEPS = [1, 2, 3, 5, 6, 10, 15, 19];
-/** With fewer nodes, a node would have the same peer twice. */
-export const MIN_NODES = 40;
 const PROBES = 224;
 const EXCHANGES = recordOf(
   Array.from({ length: PROBES }, (_, i) => exchange(i)),
@@ -52,29 +50,33 @@ export async function publishRecords(consul: ServerApi, client: ImitatedClient, 
 
 function linksOf(client: ImitatedClient, ring: readonly ImitatedClient[], endMs: number) {
   const place = ring.indexOf(client);
-  return PEER_STEPS.flatMap((step) => [step, -step]).map((step) => {
-    const peer = ring.at((place + step) % ring.length) as ImitatedClient;
-    const us = peer.zone === client.zone ? 300 : 8_000;
-    const asSender = {
-      sent: 304,
-      received: 304,
-      outgoing: EXCHANGES,
-      faults: [],
-      rtt: { minUs: us - 50, p50Us: us, p95Us: us + 50, p99Us: us + 90 },
-      jitterUs: 40,
-      pdv: { p95Us: 100, p99Us: 140 },
-    };
-    return {
-      peer: peer.name,
-      peerKey: keyOf(peer.number),
-      startMs: endMs - 300_000,
-      endMs,
-      duplicates: 0,
-      reordered: 0,
-      longestBurst: 0,
-      ...(step > 0 ? asSender : { sent: 0, received: 0, incoming: EXCHANGES }),
-    };
-  });
+  // In a small ring, a longer step would lead to the same peer twice.
+  const steps = PEER_STEPS.filter((step) => step < ring.length / 2);
+  return steps
+    .flatMap((step) => [step, -step])
+    .map((step) => {
+      const peer = ring.at((place + step) % ring.length) as ImitatedClient;
+      const us = peer.zone === client.zone ? 300 : 8_000;
+      const asSender = {
+        sent: 304,
+        received: 304,
+        outgoing: EXCHANGES,
+        faults: [],
+        rtt: { minUs: us - 50, p50Us: us, p95Us: us + 50, p99Us: us + 90 },
+        jitterUs: 40,
+        pdv: { p95Us: 100, p99Us: 140 },
+      };
+      return {
+        peer: peer.name,
+        peerKey: keyOf(peer.number),
+        startMs: endMs - 300_000,
+        endMs,
+        duplicates: 0,
+        reordered: 0,
+        longestBurst: 0,
+        ...(step > 0 ? asSender : { sent: 0, received: 0, incoming: EXCHANGES }),
+      };
+    });
 }
 
 function kvSet([Key, value]: readonly [string, string]) {

@@ -1,11 +1,14 @@
 /** Runs one real Consul server and one real Nomad server on a loopback address, with their default ports. */
+import { execFileSync } from "node:child_process";
 import { writeFileSync } from "node:fs";
 import { Agent, type IncomingMessage, request } from "node:http";
+import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
+import { pathOfTool } from "../../test/harness/needs.js";
 
 export type ServerName = "consul" | "nomad";
 export type Servers = Record<ServerName, ServerApi>;
@@ -37,10 +40,17 @@ export class ServerApi {
   }
 }
 
+/** The servers take the default ports, and the traffic meter adds rules to the firewall. */
+export function prepareNamespace(): void {
+  if (Object.keys(networkInterfaces()).length > 0) throw new Error("Run this benchmark as root with `unshare -n`.");
+  execFileSync(pathOfTool("ip"), ["link", "set", "lo", "up"]);
+}
+
 export async function startServers(
   host: string,
   programs: Record<ServerName, string>,
   run: RunFolder,
+  algorithm: "spread" | "binpack" = "spread",
 ): Promise<Servers> {
   const start = async (name: ServerName, flag: string, port: number, config: object) => {
     const base = join(run.path, name);
@@ -71,7 +81,7 @@ export async function startServers(
       // The imitated clients send only one heartbeat.
       heartbeat_grace: "24h",
       event_buffer_size: 2_000,
-      default_scheduler_config: { scheduler_algorithm: "spread" },
+      default_scheduler_config: { scheduler_algorithm: algorithm },
     },
   });
   // A client can register only once the new leader has a key to sign its identity.

@@ -3,11 +3,13 @@ import { RUN_LOGS, SeriesDirectory } from "../../src/features/signed-series.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { runCli } from "../../test/harness/built-cli.js";
 import type { ImitatedCluster } from "./cluster.js";
-import { Daemon } from "./daemon.js";
+import { CONTROLLER_FLAGS, Daemon } from "./daemon.js";
 import { batchJob, POLICY, SERVICE_COUNT, serviceJob, systemJob } from "./jobs.js";
 
 export interface Scenario {
   nodes: number;
+  /** The number of policies that follow the database. The jobs use the first. */
+  policies: number;
   /** The finished allocations of the real node, and of each other node. */
   finished: { own: number; others: number };
   /** Where the four new batch allocations of each minute run. */
@@ -23,7 +25,6 @@ export type Figures = Record<string, number>;
 const SYSTEM_JOBS = 3;
 const SERVICES = { service: 70, following: 30 };
 const NEW_WORK_INTERVAL_MS = 15_000;
-const CONTROLLER_FLAGS = ["--nomad-policies=cost-optimized,*"];
 
 export class Trial {
   readonly daemons: Daemon[] = [];
@@ -93,11 +94,16 @@ export class Trial {
       await cluster.until(what, isTrue);
       return (performance.now() - startedAtMs) / 1_000;
     };
+    const earlierWrites = cluster.metadataWritesAtMs.length;
     await cluster.moveDatabase("b");
     const firstS = await secondsUntil("the first stop", () => cluster.countHealthy("following") < all);
     const lastS = await secondsUntil("the last move", () => cluster.countHealthy("following", "b") === all);
+    const writesS = cluster.metadataWritesAtMs.slice(earlierWrites).map((atMs) => (atMs - startedAtMs) / 1_000);
     return {
       "failover: allocations moved": toMove,
+      "failover: writes to clients": writesS.length,
+      "failover: seconds to the first write": writesS[0] ?? NaN,
+      "failover: seconds to the last write": writesS.at(-1) ?? NaN,
       "failover: seconds to the first stop": firstS,
       "failover: seconds to the end": lastS,
       "failover: allocations a minute, after the first stop": (60 * toMove) / (lastS - firstS),
@@ -109,15 +115,22 @@ export class Trial {
     const { cluster } = this;
     const { host, port } = cluster.servers.consul;
     await cluster.moveDatabase("a");
+    const putPolicy = (name: string) =>
+      runCli(
+        ["policy", "put", name, "--near", "db", "--consul"],
+        { CONSUL_HTTP_ADDR: `${host}:${port}` },
+        this.project,
+      );
+    // Without a leader, the command stores the policy and fails. The first write to a client then has all its ranks.
+    const others = Array.from({ length: this.scenario.policies - 1 }, (_, i) => `${POLICY}-${i + 2}`);
+    await Promise.all([POLICY, ...others].map(putPolicy));
     await this.#start("leader", "controller", CONTROLLER_FLAGS);
     // The command succeeds when Nomad shows all ranks, so the following jobs start beside the database.
-    const putPolicy = async () => {
-      const command = ["policy", "put", POLICY, "--near", "db", "--consul"];
-      const { code, stderr } = await runCli(command, { CONSUL_HTTP_ADDR: `${host}:${port}` }, this.project);
+    await cluster.until("the ranks", async () => {
+      const { code, stderr } = await putPolicy(POLICY);
       if (code !== 0) console.error(stderr);
       return code === 0;
-    };
-    await cluster.until("the ranks", putPolicy);
+    });
     await this.#start("standby", "controller", CONTROLLER_FLAGS);
     const kinds = ["service", "following"] as const;
     for (const kind of kinds)
