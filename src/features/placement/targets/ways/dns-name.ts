@@ -118,8 +118,8 @@ async function query(selector: string, resolve: Resolve): Promise<Instance[]> {
 }
 
 /**
- * Asks the nameservers in turn, as the C library does. A Resolver alone gives up after a refusal or a failure, which is
- * how a Consul agent without recursors responds. Each server gets an equal share of the time that is left.
+ * Asks the nameservers in turn, as the C library does. A Resolver alone gives up after a refusal, a failure or an empty
+ * answer, which is how a server without recursion responds. Each server gets an equal share of the time that is left.
  */
 export async function resolveInDns(
   host: string,
@@ -133,7 +133,7 @@ export async function resolveInDns(
       return await askServer(server, host, family, Math.max(1, (deadlineMs - performance.now()) / serversLeft));
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
-      if (serversLeft === 1 || code === NOTFOUND || code === NODATA) throw error;
+      if (serversLeft === 1 || code === NOTFOUND) throw error;
     }
   }
   return [];

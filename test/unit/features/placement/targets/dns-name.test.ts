@@ -130,7 +130,8 @@ describe("resolveInDns", () => {
     [["failure", "refusal", "address"], "10.0.2.7"],
     [["silence", "failure", "address"], "10.0.2.7"],
     [["nxdomain", "address"], "ENOTFOUND"],
-    [["empty", "address"], "ENODATA"],
+    [["empty", "address"], "10.0.2.7"],
+    [["empty", "empty"], "ENODATA"],
     [["failure", "refusal"], "EREFUSED"],
   ] as const)("with nameservers that give %j, the result is %s", async (replies, result) => {
     const resolving = resolveInDns(HOST, "ipv4", await Promise.all(replies.map(nameserver)));
