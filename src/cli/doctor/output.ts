@@ -10,6 +10,7 @@ import { hostsText } from "../faults/problems.js";
 import { wrapWords } from "../terminal/wrap.js";
 import { causeOf } from "./causes.js";
 import { doctorVerdict, sentences, wordsOf } from "./verdict.js";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 const KEY_GAIN = "With the key, the command also tests UDP, large packets and paths.";
 const KEY_WARNINGS: Partial<Record<KeyState, string>> = {
@@ -251,8 +252,8 @@ function nextSteps({ sidecars = [], agent, nomad, ports }: Examination): { needs
     commands: [
       ...(hasAcls === true
         ? [
-            `hypercore acl render --node ${name} --datacenter ${datacenter} | consul acl policy create -name ${policy} -rules -`,
-            `consul acl token create -policy-name ${policy}`,
+            `hypercore acl render --node ${quoteForShell(name)} --datacenter ${quoteForShell(datacenter)} | consul acl policy create -name ${quoteForShell(policy)} -rules -`,
+            `consul acl token create -policy-name ${quoteForShell(policy)}`,
           ]
         : []),
       `${hasAcls === true ? "CONSUL_HTTP_TOKEN=SECRET-ID " : ""}hypercore sidecar --beacon-events off`,

@@ -4,6 +4,7 @@ import type { PingResult } from "../../sidecar/probe/thread/ping.js";
 import { ON_DEMAND_LIMITS } from "../../sidecar/probe/probe-settings.js";
 import { printable } from "../terminal/printable.js";
 import { pluralize } from "../terminal/format-values.js";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 export interface ProbedTarget {
   /** Holds the host as the user typed it. */
@@ -74,7 +75,7 @@ export function diagnoseUnansweredRun(target: ProbedTarget, findings: ProbeFindi
     const scan =
       target.node === undefined
         ? ""
-        : `\n\`hypercore probe ${printable(target.node)} --scan\` finds the largest size that gets through.`;
+        : `\n\`hypercore probe ${quoteForShell(printable(target.node))} --scan\` finds the largest size that gets through.`;
     return {
       code: "no-answer",
       message:
@@ -129,7 +130,7 @@ export function clusterNodeRefusalText({
   if (isDown(consulStatus)) return `${consulStatusText(node, consulStatus)} Check if the node is up.`;
   if (refusal === "no-sidecar")
     return `No sidecar runs on ${node}. Run \`hypercore install\` again, or start one there with \`hypercore sidecar\`.`;
-  return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${node}\` says why.`;
+  return `The sidecar at ${at} cannot use the record of ${node}. \`hypercore cluster list --node ${quoteForShell(node)}\` says why.`;
 }
 
 /** Explains why a cluster node did not reply. Returns undefined if the sidecar's report adds nothing. */

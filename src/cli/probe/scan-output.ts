@@ -19,6 +19,7 @@ import {
   STATELESS_FIREWALL_HINT,
   type SidecarReport,
 } from "./probe-problem.js";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 const TEST_TITLES = {
   reply: "reply",
@@ -121,7 +122,7 @@ export function scanText({ checks, result, target, trace }: ScanDocument): strin
 /** Explains why the sidecar refused to scan. */
 export function scanRefusalText(given: string, report: SidecarReport): string {
   const { at, refusal, node = given } = report;
-  const instead = `\`hypercore probe ${given}\` measures round trip and loss without a scan.`;
+  const instead = `\`hypercore probe ${quoteForShell(given)}\` measures round trip and loss without a scan.`;
   if (refusal === "scans-off") return `The sidecar at ${at} runs with --probe-scans off. ${instead}`;
   if (refusal === "peer-takes-no-scans")
     return `${node} cannot be scanned: its sidecar runs with --probe-scans off. ${instead}`;

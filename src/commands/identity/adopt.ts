@@ -20,6 +20,7 @@ import { StateDirLock } from "../../sidecar/disk/state-dir-lock.js";
 import { IDENTITY_FILE } from "../../sidecar/disk/identity.js";
 import { noIdentityError, type OwnIdentity, readOwnIdentity } from "../../cli/identity/own-identity.js";
 import { adoptionDocument, adoptionText } from "../../cli/identity/identity-view.js";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 const SERVICE_USER = "hypercore-ibrl";
 
@@ -121,7 +122,7 @@ export default class IdentityAdopt extends PlainCommand {
 function refuseOtherUsersKeys(candidates: readonly string[]): void {
   const other = candidates.find((dir) => !sudoCallerStateDirs(process.env).includes(dir));
   if (other === undefined) return;
-  const command = `sudo hypercore identity adopt ${other}`;
+  const command = `sudo hypercore identity adopt ${quoteForShell(other)}`;
   throw new CommandError("other-user", `Another user has run a sidecar here. If you trust this user, run: ${command}`);
 }
 

@@ -8,6 +8,7 @@ import { dirname, join, resolve } from "node:path";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import * as json from "../../base/json/json-fields.js";
 import type { Field } from "../../base/fields.js";
+import { quoteForShell } from "../../base/text/shell-word.js";
 
 /** Tests replace these functions of node:fs to simulate a failure at each step of a write. */
 export type FileSystem = Pick<
@@ -140,7 +141,7 @@ export function readPrivateFile(path: string, fs: FileSystem = nodeFs): string |
         "mode",
         path,
         `has mode 0${(stat.mode & 0o777).toString(8)}`,
-        `Other users could read it. If you trust them, run: chmod 600 ${path}`,
+        `Other users could read it. If you trust them, run: chmod 600 ${quoteForShell(path)}`,
       );
     }
     const uid = process.geteuid?.();

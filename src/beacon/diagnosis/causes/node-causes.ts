@@ -3,6 +3,7 @@
  * because release 0.7 ignores an unknown hint, but discards an incident of an unknown kind. Pure.
  */
 import type { CauseWords } from "./words.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 
 export type NodeCauseHint =
   /** The node signs with a key that is not the pinned one. */
@@ -25,7 +26,7 @@ export function newKeyWords(node: string): CauseWords {
     cure:
       `First compare the key from \`hypercore identity show\` on ${node}, or from its sidecar's log, with the key that ` +
       "`hypercore trust list` shows on another node. " +
-      `If they match, run \`hypercore trust allow ${node}=KEY\` (if you have no operator key to sign with, run the command that \`trust list\` prints). ` +
+      `If they match, run \`hypercore trust allow ${quoteForShell(node)}=KEY\` (if you have no operator key to sign with, run the command that \`trust list\` prints). ` +
       `If they differ, replace the Consul token of ${node}, because another host is using it. ` +
       "If new machines often reuse old names, turn on the sidecars' setting `allow-name-reuse`.",
   };

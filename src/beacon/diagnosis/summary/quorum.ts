@@ -1,6 +1,7 @@
 /** Has the words for dead Consul servers, a lost quorum, and the gap that an outage leaves in the history. Pure. */
 import { listText } from "../../../base/text/figure-text.js";
 import type { CauseWords } from "../causes/words.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 
 /** The unresponsive node is a Consul server. Consul survives the failure of this many more. */
 export interface QuorumHint {
@@ -20,9 +21,9 @@ export function failureToleranceText(servers: readonly string[], failureToleranc
   return `${role}: Consul survives ${failureTolerance} more ${failureTolerance === 1 ? "failure" : "failures"}.`;
 }
 
-export function retireAdvice([node, ...others]: readonly string[]): string {
+export function retireAdvice([node = "", ...others]: readonly string[]): string {
   const [subject, name] = others.length === 0 ? ["it", node] : ["one", "NODE"];
-  return `If ${subject} is gone for good, run \`hypercore cluster retire ${name}\`.`;
+  return `If ${subject} is gone for good, run \`hypercore cluster retire ${quoteForShell(name)}\`.`;
 }
 
 /** `clause` names the servers without which Consul has no quorum. */

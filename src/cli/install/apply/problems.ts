@@ -8,6 +8,7 @@ import type { Plan } from "../plan/plan.js";
 import type { ClientProgress, RolloutResult } from "./rollout.js";
 import type { Supply } from "./supply.js";
 import { readTaskProblem } from "./task-problem.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 
 export interface Problem {
   /** A client's name, or a group of the controller job. */
@@ -66,12 +67,12 @@ async function clientReason(
   if (state.phase === "verifying" || state.phase === "unpacking")
     return taskReason(context, allocation, "The task has not finished unpacking the program");
   if (view?.trust === "unlisted")
-    return `This node's key is not on your allow-list. To add the key, run \`hypercore trust allow ${view.name}\`.`;
+    return `This node's key is not on your allow-list. To add the key, run \`hypercore trust allow ${quoteForShell(view.name)}\`.`;
   if (view?.trust === "pin-conflict")
     return (
       "A different key is pinned for this node name. " +
       `If the node was rebuilt, run \`nomad alloc exec ${allocation.id.slice(0, 8)} ` +
-      `/local/hypercore identity show\`, and then \`hypercore trust allow ${view.name}=KEY\`.`
+      `/local/hypercore identity show\`, and then \`hypercore trust allow ${quoteForShell(view.name)}=KEY\`.`
     );
   if (stage === "pin" && view?.detail !== undefined)
     return `This node's beacon (its signed measurements) is not trusted: ${view.detail}`;

@@ -2,6 +2,7 @@
 import type { Connections } from "../connections.js";
 import type { Survey } from "../survey.js";
 import type { Leftover } from "../apply/end-placement.js";
+import { quoteForShell } from "../../../base/text/shell-word.js";
 
 /** The manual has operators give their ACL policies such names. */
 const isManualPolicy = (name: string) => /^ibrl-[\w-]+$/.test(name);
@@ -21,7 +22,7 @@ async function consulCommands({ consulAdmin, consulHasAcls }: Connections): Prom
   const unused = tokens.filter((token) => !token.hasIdentity && token.policies.every(isManualPolicy));
   return [
     ...new Set(unused.map(({ accessor }) => `consul acl token delete -id ${accessor}`)),
-    ...policies.map(({ name }) => `consul acl policy delete -name ${name}`),
+    ...policies.map(({ name }) => `consul acl policy delete -name ${quoteForShell(name)}`),
   ];
 }
 
@@ -30,6 +31,8 @@ async function nomadCommands({ nomad, nomadHasAcls }: Connections): Promise<stri
   const tokens = (await nomad.tokens()).filter(({ policies }) => policies.length > 0 && policies.every(isManualPolicy));
   return [
     ...tokens.map(({ accessor }) => `nomad acl token delete ${accessor}`),
-    ...(await nomad.policyNames()).filter(isManualPolicy).map((name) => `nomad acl policy delete ${name}`),
+    ...(await nomad.policyNames())
+      .filter(isManualPolicy)
+      .map((name) => `nomad acl policy delete ${quoteForShell(name)}`),
   ];
 }
