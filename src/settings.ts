@@ -5,7 +5,7 @@
 import { nearestName } from "./base/text/nearest-name.js";
 import { BANDWIDTH_SETTINGS, bandwidthSettings } from "./features/bandwidth/settings.js";
 import { FEDERATION_SETTINGS, federationSettings } from "./features/federation/settings.js";
-import { INCIDENT_SETTINGS, readWebhook } from "./features/incidents/settings.js";
+import { INCIDENT_SETTINGS, incidentSettings } from "./features/incidents/settings.js";
 import { PLACEMENT_SETTINGS, placementSettings } from "./features/placement/settings.js";
 import { RUN_RECORD_SETTINGS, runRecordSettings } from "./features/run-records/settings.js";
 import { TRAFFIC_SETTINGS, trafficSettings } from "./features/traffic/settings.js";
@@ -31,8 +31,7 @@ export function resolveSettings(sources: SettingSources) {
   const values = readSettingValues<SettingName>(SETTINGS, sources);
   return {
     ...coreSettings(values, sources),
-    incidents: values.isOn("incidents"),
-    webhook: readWebhook(values, sources.env),
+    ...incidentSettings(values, sources.env),
     placement: placementSettings(values),
     ...runRecordSettings(values),
     ...trafficSettings(values),

@@ -4,6 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import type { Logger } from "pino";
+import { MAX_CAPABILITIES } from "../beacon/records/codecs/beacon-codec.js";
 import { NAME_RULE } from "../beacon/records/record.js";
 import type { Runtime } from "../runtime/runtime.js";
 import { errorMessage } from "../runtime/error-message.js";
@@ -16,6 +17,7 @@ import { createPriceSource } from "./measure/price-source.js";
 import { parseTariff, type Tariff } from "./measure/tariff.js";
 import { checkAllowList, checkNamedFiles } from "./named-files.js";
 import type { Self } from "./self/self.js";
+import { quoteForShell } from "../base/text/shell-word.js";
 
 export interface KeysAndPrices extends Tariff {
   /** The public keys that may sign an allow-list. */
@@ -44,6 +46,8 @@ export function readKeysAndPrices(
   { consulHealth }: Agents,
 ): KeysAndPrices {
   const { capabilities, nodeName, defaults } = settings;
+  if (capabilities.length > MAX_CAPABILITIES)
+    throw new SettingsError("--capability", `has ${capabilities.length} names. The limit is ${MAX_CAPABILITIES}`);
   for (const name of capabilities) {
     const problem = capabilityNameError(name);
     if (problem !== undefined) throw new SettingsError("--capability", problem);
@@ -80,7 +84,10 @@ function readProbeKey(path: string, logger: Logger): Uint8Array | undefined {
     throw new SettingsError("--probe-key-file", `${path} ${errorMessage(error)}`);
   }
   if (file.exposed)
-    throw new SettingsError("--probe-key-file", `${path} can be read by other users of the host: chmod 600 ${path}`);
+    throw new SettingsError(
+      "--probe-key-file",
+      `${path} can be read by other users of the host: chmod 600 ${quoteForShell(path)}`,
+    );
   const fields = { file: path, sha256: createHash("sha256").update(file.key).digest("hex").slice(0, 8) };
   logger.info(fields, "probing with a shared key, whose hash must be the same on all hosts");
   if (file.isNearlyHex)

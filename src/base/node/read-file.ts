@@ -44,8 +44,20 @@ export function readFileUpTo(given: string, maxBytes: number, flag?: string): Bu
 }
 
 /** Throws SettingsError, which names the line of a syntax error. */
-export function readJsonFile(path: string, maxBytes = MAX_SMALL_FILE_BYTES, flag?: string): unknown {
-  return readAndParse(readJson, path, maxBytes, flag);
+export function readJsonFile(path: string, flag?: string): unknown {
+  return readAndParse(readJson, path, MAX_SMALL_FILE_BYTES, flag);
+}
+
+/** Reads a file that a command has exported. Throws SettingsError. */
+export function readExportFile(path: string): unknown {
+  const parse = (bytes: Buffer) => {
+    const text = decodeText(bytes);
+    // Every export is an object. Parsing a large list, such as a log, would exhaust the memory first.
+    if (/^\s*\[/.test(text))
+      throw new JsonError("", "is a JSON list, but an export is an object. Is it the right file?");
+    return readJson(text);
+  };
+  return readAndParse(parse, path, MAX_EXPORT_FILE_BYTES, undefined);
 }
 
 /** Reads a file in UTF-8 or UTF-16. Throws SettingsError, whose message never quotes the content. */

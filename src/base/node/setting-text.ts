@@ -35,6 +35,18 @@ export function trimAndUnquote(text: string): string {
   return /^(["'])(.*)\1$/s.exec(bare)?.[2]?.trim() ?? bare;
 }
 
+/** The limit for one price or duration, because their patterns are slow on a long text. */
+export const MAX_QUANTITY_CHARS = 100;
+
+/** Throws SettingsError if the text is too long for a price or a duration. */
+export function refuseLongQuantity(where: string, text: string): void {
+  if (text.length > MAX_QUANTITY_CHARS)
+    throw new SettingsError(
+      where,
+      `${JSON.stringify(`${text.slice(0, 20)}…`)} has more than ${MAX_QUANTITY_CHARS} characters`,
+    );
+}
+
 /** Accepts the spellings of Go's strconv.ParseBool, and returns undefined for any other text. */
 export function parseGoBoolean(text: string): boolean | undefined {
   if (/^(1|t|true)$/i.test(text)) return true;

@@ -23,7 +23,7 @@ import type { BillScope } from "../../features/traffic/bill/coverage.js";
 import { nodeId, type UsageRecords } from "../../features/traffic/bill/rows.js";
 import type { BillQuery } from "../../features/traffic/bill/stored-usage.js";
 import { NODE_STATES, VerifiedUsage } from "../../features/traffic/bill/verify.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
+import { readExportFile } from "../../base/node/read-file.js";
 import { SeriesDirectory, TRAFFIC_REPORTS } from "../../features/signed-series.js";
 import { runAsDirectoryOwner } from "../identity/host-users.js";
 import { readOwnIdentity } from "../identity/own-identity.js";
@@ -191,7 +191,7 @@ const usageFile = object({
 });
 
 function parseUsageFile(path: string) {
-  const { statements, rotations, ...rest } = lenient(usageFile).read(readJsonFile(path, MAX_EXPORT_FILE_BYTES)) ?? {};
+  const { statements, rotations, ...rest } = lenient(usageFile).read(readExportFile(path)) ?? {};
   if (statements !== undefined && rotations !== undefined) return { statements, rotations, ...rest };
   const missing = statements === undefined ? "signed reports" : "list of key rotations";
   throw new UsageError(`${path} is not a file of cluster usage --json: it has no ${missing}`);

@@ -3,7 +3,7 @@ import { Args } from "@oclif/core";
 import { extractProof, serializeMergedProofs } from "../../beacon/proofs/proof-merge.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag } from "../../cli/command/flags/flags.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
+import { readExportFile } from "../../base/node/read-file.js";
 import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofExtract extends PlainCommand {
@@ -23,7 +23,7 @@ export default class ProofExtract extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(ProofExtract);
-    const extracted = extractProof(readJsonFile(args.merged, MAX_EXPORT_FILE_BYTES), args.allocation);
+    const extracted = extractProof(readExportFile(args.merged), args.allocation);
     await writeFile(flags.output, serializeMergedProofs(extracted));
     return this.show(proofMergeDocument(extracted), (document) => proofMergeText(flags.output, document));
   }

@@ -5,7 +5,7 @@ import { verifyAndSummarizeDecision } from "../../policy/decision/decision-docum
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { requiredOutputFlag, trustedKeysFlag } from "../../cli/command/flags/flags.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
+import { readExportFile } from "../../base/node/read-file.js";
 import { proofMergeDocument, proofMergeText } from "../../cli/proofs/proofs.js";
 
 export default class ProofMerge extends PlainCommand {
@@ -26,7 +26,7 @@ export default class ProofMerge extends PlainCommand {
   async run() {
     const { argv, flags } = await this.parse(ProofMerge);
     const trusted = readPublicKeys("--trust", flags.trust);
-    const inputs = (argv as string[]).map((name) => ({ name, content: readJsonFile(name, MAX_EXPORT_FILE_BYTES) }));
+    const inputs = (argv as string[]).map((name) => ({ name, content: readExportFile(name) }));
     const merged = mergeProofs(inputs, trusted, verifyAndSummarizeDecision);
     await writeFile(flags.output, serializeMergedProofs(merged));
     return this.show(proofMergeDocument(merged), (document) => proofMergeText(flags.output, document));

@@ -6,7 +6,7 @@ import { EXIT, UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { trustedKeysFlag } from "../../cli/command/flags/flags.js";
 import { readPublicKeys } from "../../runtime/settings/key-files.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
+import { readExportFile } from "../../base/node/read-file.js";
 import { proofVerifyDocument, proofVerifyText } from "../../cli/proofs/proofs.js";
 
 const NO_MERKLE_ROOT_FAILURE = {
@@ -46,7 +46,7 @@ export default class ProofVerify extends PlainCommand {
     const [trusted, root] = [readPublicKeys("--trust", flags.trust), flags.root?.toLowerCase()];
     if (root !== undefined && !/^[0-9a-f]{64}$/.test(root))
       throw new UsageError("--root must be the 64 hex digits that `proof merge` printed");
-    const content = readJsonFile(args.file, MAX_EXPORT_FILE_BYTES);
+    const content = readExportFile(args.file);
     const verdict = looksLikeMergedProofs(content)
       ? verifyMergedProofs(content, root, trusted, verifyAndSummarizeDecision)
       : root === undefined

@@ -6,7 +6,7 @@ import { PlainCommand } from "../../cli/command/plain-command.js";
 import { EXIT } from "../../cli/command/failure.js";
 import { sourceFlags } from "../../cli/command/flags/flags.js";
 import { readReputationInput, type ReputationInput } from "../../cli/trust/reputation-input.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../base/node/read-file.js";
+import { readExportFile } from "../../base/node/read-file.js";
 import { recomputeDocument, recomputeLines } from "../../cli/trust/recompute.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 
@@ -29,7 +29,7 @@ export default class TrustRecompute extends PlainCommand {
   async run() {
     const { args, flags } = await this.parse(TrustRecompute);
     const { servedSha256, ...trusted } =
-      args.file === undefined ? await readReputationInput(flags) : await readExportFile(args.file);
+      args.file === undefined ? await readReputationInput(flags) : await readReputationExport(args.file);
     const reputations = reputationsFrom(trusted);
     const document = recomputeDocument(reputations, servedSha256);
     if (flags.raw) process.stdout.write(reputationBytes(reputations));
@@ -44,8 +44,8 @@ export default class TrustRecompute extends PlainCommand {
   }
 }
 
-async function readExportFile(path: string): Promise<ReputationInput> {
-  const content = readJsonFile(path, MAX_EXPORT_FILE_BYTES);
+async function readReputationExport(path: string): Promise<ReputationInput> {
+  const content = readExportFile(path);
   try {
     const records = parseExport(content);
     const { datacenter, readAtMs, servedSha256 } = records;

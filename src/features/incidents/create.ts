@@ -14,7 +14,7 @@ import { NoticeFile } from "./notify/notice-file.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
 import { clusterObserver, readAllNodes } from "./observer.js";
-import type { Webhook } from "./settings.js";
+import type { incidentSettings } from "./settings.js";
 import { Departures } from "./store/departures.js";
 import { IncidentStore } from "./store/incident-store.js";
 import { LeavingServers } from "./store/leaving-servers.js";
@@ -36,7 +36,7 @@ const OVERDUE_AFTER_MS = 120_000;
 
 export function createIncidents(
   core: Core,
-  settings: { incidents: boolean; webhook: Webhook | undefined },
+  settings: ReturnType<typeof incidentSettings>,
   { post, observe } = { post: postMessage, observe: clusterObserver(core) },
 ): Feature & { isWriter: () => boolean } {
   const { self, watch, view } = core;
@@ -46,6 +46,11 @@ export function createIncidents(
   const { isIncidentWriter, unsentAge } = createIncidentMetrics(metrics.registry);
   if (!settings.incidents && settings.webhook !== undefined)
     logger.warn({}, "this sidecar sends no notifications, because it runs with --no-incidents");
+  if (settings.emptyWebhookFile !== undefined)
+    logger.warn(
+      { file: settings.emptyWebhookFile },
+      "this sidecar sends no notifications, because its --notify-url-file is empty",
+    );
   if (!settings.incidents) return { loops: {}, calls, isWriter: () => false };
 
   const signing = () => {

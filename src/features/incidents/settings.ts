@@ -50,6 +50,20 @@ export interface Webhook {
   proxyProblem?: string | undefined;
 }
 
+/** The systemd unit always names this file, which is empty on a host without a webhook. */
+const WEBHOOK_FILE_OF_UNIT = "/run/hypercore-ibrl/notify-url";
+
+/** Throws SettingsError. */
+export function incidentSettings(
+  values: SettingValues<(typeof INCIDENT_SETTINGS)[number]["name"]>,
+  env: SettingSources["env"],
+) {
+  const webhook = readWebhook(values, env);
+  const path = values.text("notify-url-file");
+  const isFileEmpty = webhook === undefined && path !== "" && path !== WEBHOOK_FILE_OF_UNIT;
+  return { incidents: values.isOn("incidents"), webhook, ...(isFileEmpty && { emptyWebhookFile: path }) };
+}
+
 /** This matches what is pasted along with a URL. Quotes and backslashes within a query can be a template of ntfy. */
 const PASTED_CHARACTERS = /\p{C}|^[^?]*["\\]|(["'],|\\n)$/u;
 
@@ -66,7 +80,7 @@ export function readWebhook(
     path === ""
       ? ""
       : readTextFile(path, fileSource)
-          .replace(/^\s*#.*/gm, "")
+          .replace(/^[ \t]*#.*/gm, "")
           .trim();
   const text = trimAndUnquote(inFile || values.text("notify-url"));
   if (text === "") return undefined;

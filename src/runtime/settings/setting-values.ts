@@ -7,6 +7,8 @@ import { isIP } from "node:net";
 import { dirname } from "node:path";
 import { readJsonFile } from "../../base/node/read-file.js";
 import {
+  MAX_QUANTITY_CHARS,
+  refuseLongQuantity,
   parseGoBoolean,
   parseHostAndPort,
   parsePathSetting,
@@ -50,7 +52,7 @@ export type RawSettings = Partial<Record<string, string | readonly string[] | bo
 
 /** Reads the JSON config file at `path`. Throws SettingsError. */
 export function readConfigFile(path: string, flag?: string): RawSettings {
-  const content = readJsonFile(path, undefined, flag);
+  const content = readJsonFile(path, flag);
   if (isObject(content)) return content as RawSettings;
   throw new SettingsError(flag ?? path, `${path} is not a JSON object with settings`);
 }
@@ -78,14 +80,18 @@ export interface RawSetting {
   isDefault?: true;
 }
 
+const MAX_SETTING_BYTES = 64_000;
+
 /**
  * Returns the value from the flag, the variable or the config file, in that order, or else the default, which can be
- * empty. Throws SettingsError for a path that looks mistyped.
+ * empty. Throws SettingsError for a value that is too long, and for a path that looks mistyped.
  */
 export function lookUpSetting(spec: SettingSpec, { flags, env, file }: SettingSources): RawSetting {
   const found = (where: string, given: NonNullable<RawSettings[string]>): RawSetting => {
     const value =
       typeof given === "object" ? given : typeof given === "number" ? formatWithoutExponent(given) : String(given);
+    if (Buffer.byteLength([value].flat().join()) > MAX_SETTING_BYTES)
+      throw new SettingsError(where, `is too long. The limit is ${MAX_SETTING_BYTES / 1_000} kB`);
     if (typeof value !== "string" || spec.secret === true) return { spec, where, value };
     if (spec.kind !== "path") return { spec, where, value: trimAndUnquote(value) };
     if (value === "" && spec.name === "state-dir" && existsSync("identity.pem"))
@@ -231,6 +237,7 @@ const TIME_UNIT_SPELLINGS: readonly (readonly [RegExp, number])[] = [
  * number without a unit is valid only if `defaultUnit` is given.
  */
 export function parseDuration(text: string, defaultUnit?: TimeUnit): number {
+  if (text.length > MAX_QUANTITY_CHARS) return Number.NaN;
   const given = /^[\d.]+$/.test(text) && defaultUnit !== undefined ? text + defaultUnit : text;
   if (!/^\s*((\d+(\.\d*)?|\.\d+)\s*[a-zµμ]+\s*)+$/iu.test(given)) return Number.NaN;
   let ms = 0;
@@ -248,6 +255,7 @@ export function parseDurationInRange(
   { min = 0, max = Number.MAX_SAFE_INTEGER }: { min?: number; max?: number },
   defaultUnit?: TimeUnit,
 ): number {
+  refuseLongQuantity(where, text);
   const ms = text === "0" ? 0 : parseDuration(text, defaultUnit); // As in Go, 0 needs no unit.
   if (ms >= min && ms <= max) return ms;
   throw new SettingsError(

@@ -1,5 +1,5 @@
 /** Parses prices in dollars per GB (10^9 bytes), GiB, TB or TiB into whole micro-dollars per GB. */
-import { SettingsError, trimAndUnquote } from "../../base/node/setting-text.js";
+import { MAX_QUANTITY_CHARS, refuseLongQuantity, SettingsError, trimAndUnquote } from "../../base/node/setting-text.js";
 import type { Reading } from "./reading.js";
 import { MAX_PRICE_MICRO_USD_PER_GB } from "../../beacon/records/codecs/beacon-codec.js";
 
@@ -24,6 +24,7 @@ const LIST_SEPARATOR = /,(?!\s*\d+\s*(?:\/\s*[a-z]+\s*)?(?:,|$))/i;
  */
 export function parsePrice(where: string, text: string, { shown = text, isComputed = false } = {}): number {
   const refuse = (problem: string) => new SettingsError(where, `${JSON.stringify(shown)} ${problem}`);
+  refuseLongQuantity(where, text);
   const [, price = "", unit] = /^(?:\$\s*)?(.*?)(?:\s*\/\s*([GT]i?B))?$/is.exec(trimAndUnquote(text)) ?? [];
   if (/sh\.\d+$/.test(price)) throw refuse("has no valid price, because the shell has replaced $0. Leave out the $");
   if (/^\d+,\d+$/.test(price)) throw refuse(`has a comma in the price. Write ${readingsOfComma(price, unit)}`);
@@ -54,7 +55,7 @@ export function parsePriceList(where: string, text: string): { shown: string; na
       const refuse = (advice: string) =>
         new SettingsError(where, `${JSON.stringify(shown)} has no valid price. ${advice}`);
       if (!shown.includes("=")) throw refuse("Put = between the name and the price");
-      if (/\S[;\s]+\S+\s*=/.test(price)) throw refuse("Separate the entries with commas");
+      if (/\S[;\s]+\S+\s*=/.test(price.slice(0, MAX_QUANTITY_CHARS))) throw refuse("Separate the entries with commas");
       return { shown, name: name.trim(), microUsdPerGb: parsePrice(where, price, { shown }) };
     });
 }

@@ -58,8 +58,11 @@ export function parseTariff(
 }
 
 function parseNamedPrices(where: string, text: string, names: readonly string[]): NamedPrice[] {
+  const entries = parsePriceList(where, text);
+  if (entries.length > MAX_NAMED_PRICES)
+    throw new SettingsError(where, `has more than ${MAX_NAMED_PRICES} prices. Group ranges with --beacon-ranges`);
   const prices: NamedPrice[] = [];
-  for (const { shown, name, microUsdPerGb } of parsePriceList(where, text)) {
+  for (const { shown, name, microUsdPerGb } of entries) {
     if (!names.includes(name) && parseRange(name, name) === undefined)
       throw new SettingsError(
         where,
@@ -69,8 +72,6 @@ function parseNamedPrices(where: string, text: string, names: readonly string[])
     if (prices.some((price) => price.name === name)) throw new SettingsError(where, `${name} has two prices`);
     prices.push({ name, microUsdPerGb });
   }
-  if (prices.length > MAX_NAMED_PRICES)
-    throw new SettingsError(where, `has more than ${MAX_NAMED_PRICES} prices. Group ranges with --beacon-ranges`);
   return prices;
 }
 

@@ -28,7 +28,7 @@ import {
 export const MAX_VALIDITY_MS = 86_400_000;
 export const MAX_RTT_US = 3_600_000_000; // No round trip takes longer than an hour.
 export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
-const MAX_CAPABILITIES = 64;
+export const MAX_CAPABILITIES = 64;
 
 export const recordHeaderFields = {
   /** `node` and `datacenter` are the names that Consul uses. */

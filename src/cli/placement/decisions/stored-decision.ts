@@ -9,7 +9,7 @@ import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { replay, type ReplayResult } from "../../../policy/decision/replay.js";
 import type { SpawnResponse } from "../../../features/pinned-workloads/api/workload-client.js";
-import { MAX_EXPORT_FILE_BYTES, readJsonFile } from "../../../base/node/read-file.js";
+import { readExportFile } from "../../../base/node/read-file.js";
 import type { StoredRecords } from "../../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import { CommandError } from "../../command/command-error.js";
@@ -148,7 +148,7 @@ function latestDecisionIdOf(workload: string, nodes: readonly NodeView[]): strin
  * UsageError.
  */
 export async function readDecisionFile(path: string): Promise<VerifiedDecision> {
-  const content = readJsonFile(path, MAX_EXPORT_FILE_BYTES) as { document?: unknown };
+  const content = readExportFile(path) as { document?: unknown };
   try {
     const document = content.document ?? content;
     const id = json.lenient(json.property("decision.id", json.string)).read(document);

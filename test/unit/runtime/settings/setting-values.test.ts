@@ -29,6 +29,27 @@ afterEach(() => {
   process.chdir(originalCwd);
 });
 
+describe("resolveSettings: oversized input", () => {
+  test.each<[string, RawSettings[string], string]>([
+    ["beacon-price", "1".repeat(3_000_000), "is too long. The limit is 64 kB"],
+    ["beacon-price-to", "10.0.0.1=1,".repeat(100_000), "is too long"],
+    ["capability", Array.from({ length: 200_000 }, (_, i) => `c${i}`), "is too long"],
+    ["measure-interval", "1s".repeat(51), "has more than 100 characters"],
+  ])("refuses a long %s", (name, value, problem) => {
+    expect(() => resolve({}, {}, { [name]: value })).toThrow(`"${name}" in s.json: `);
+    expect(() => resolve({}, {}, { [name]: value })).toThrow(problem);
+  });
+
+  test("names a webhook file that has only blank lines and comments, which is then not used", () => {
+    writeFileSync("webhook", `${"\n".repeat(3_900_000)}  # to do\n`);
+    expect(resolve({ "notify-url-file": "webhook" })).toMatchObject({
+      webhook: undefined,
+      emptyWebhookFile: "webhook",
+    });
+    expect(resolve({})).not.toHaveProperty("emptyWebhookFile");
+  });
+});
+
 describe("resolveSettings: paths", () => {
   test.each([
     ["/srv/ibrl", "/srv/ibrl"],
