@@ -45,17 +45,22 @@ export interface Hold {
   clients: readonly HoldableClient[];
 }
 
-/**
- * Returns the version to revert a stuck job to, or undefined if the job is not stuck. That is the oldest version that
- * still runs, because no later one has replaced all of its allocations. An unhealthy allocation does not count: it is
- * what a revert has yet to replace.
- */
+/** Returns the version to revert a stuck job to, or undefined if the job is not stuck. */
 export function versionToRevertTo(update: JobUpdate, isReady: (clientId: string) => boolean): number | undefined {
-  const older = update.allocations
-    .filter(({ jobVersion, wasHealthy }) => jobVersion < update.version && wasHealthy !== false)
-    .filter(({ isLive, status, clientId }) => isLive && status === "running" && isReady(clientId));
-  if (older.length === 0 || !hasStalled(update)) return undefined;
-  return older.reduce((oldest, { jobVersion }) => Math.min(oldest, jobVersion), update.version);
+  const onReadyClients = update.allocations.filter(({ clientId }) => isReady(clientId));
+  return hasStalled(update) ? olderVersionRunning(onReadyClients, update.version) : undefined;
+}
+
+/**
+ * Returns the oldest version before `version` that still runs, because no later one has replaced all of its allocations.
+ * An unhealthy allocation does not count: it is what a revert has yet to replace.
+ */
+export function olderVersionRunning(allocations: JobUpdate["allocations"], version: number): number | undefined {
+  const running = allocations.filter(
+    ({ isLive, status, wasHealthy }) => isLive && status === "running" && wasHealthy !== false,
+  );
+  const oldest = running.reduce((least, { jobVersion }) => Math.min(least, jobVersion), version);
+  return oldest < version ? oldest : undefined;
 }
 
 function hasStalled({ version, isSystem, canaryGroups, deployment, allocations }: JobUpdate): boolean {

@@ -16,13 +16,14 @@ interface Subject {
 type Words = Record<"text" | "proof" | "fix" | "resolvedText", string>;
 
 export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Words>> = {
-  "replacement-failed": ({ names, count, oldest, since }) => ({
-    text: `A replacement allocation has failed in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
+  "replacement-failed": ({ names, count, oldest, since, reason }) => ({
+    text: `A replacement allocation ${reason === "" ? "has failed" : "cannot start"} in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
     proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.`,
     fix:
+      reason ||
       "Find the allocation with `hypercore cluster explain`, and fix the failing check that it reports, " +
-      "or the cause that `nomad alloc status` shows. " +
-      "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",
+        "or the cause that `nomad alloc status` shows. " +
+        "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",
     resolvedText: "All failed replacements have recovered, or are no longer needed.",
   }),
   "move-blocked": ({ names, count, oldest, since, reason }) => ({

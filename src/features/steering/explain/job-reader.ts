@@ -14,7 +14,8 @@ import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
 import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
-import { stayText } from "../moves/stay-reason.js";
+import { failedUpdate, type JobState } from "../moves/failed-update.js";
+import { type GroupObstacle, stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import { hasSideSpread, renderedBlocksOf } from "../follow/sides.js";
 import type { HealthReader } from "../health/health-reader.js";
@@ -45,7 +46,7 @@ export class RankedJobReader {
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
   async read(name: JobName): Promise<RankedJob | undefined> {
-    const { steering, userJobs, health, dependents } = this.deps;
+    const { steering, userJobs, health } = this.deps;
     const job = await undefinedOnError("not-found", steering.job(name));
     if (job === undefined) return undefined;
     const all = await steering.allocations(name);
@@ -62,7 +63,7 @@ export class RankedJobReader {
       const hasOptedIn = group.followsRanks || group.isDryRun;
       const wantsMoves = hasOptedIn && job.isService;
       // All obstacles are named at once, so that one deployment can remove them.
-      const risks = wantsMoves ? [...risksOfMoving(group), ...(await dependents.obstacles(job, groupName))] : [];
+      const risks = wantsMoves ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
       const obstacle = reasonNotToFollow(job, group) ?? risks[0];
       const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, obstacle));
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
@@ -118,6 +119,12 @@ export class RankedJobReader {
       groups,
       rankings,
     };
+  }
+
+  /** Lists what keeps a group that has opted in from moving, until its owner acts. */
+  async #risks(state: JobState, name: string, group: MovableGroup): Promise<GroupObstacle[]> {
+    const restarts = await this.deps.dependents.obstacles(state.job, name);
+    return [failedUpdate(state, name) ?? [], risksOfMoving(group), restarts].flat();
   }
 
   async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {

@@ -1,4 +1,5 @@
-/** Says in a sentence why an allocation does not count as healthy, or serves less well than another. */
+/** Says in a sentence why an allocation does not count as healthy, serves less well than another, or does not end. */
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { HealthProblem, WeakCheck } from "./health.js";
 
 export interface UnhealthyAllocation {
@@ -19,6 +20,23 @@ export function shortfallText({ allocationId, node, service, check }: Shortfall)
   const subject = `Allocation ${allocationId.slice(0, 8)} on ${node}`;
   if (check === undefined) return `${subject} has not registered "${service}".`;
   return `${subject} is not passing ${check.isOfNode ? "its node's" : "its"} check "${check.name}".`;
+}
+
+/** Nomad reports the allocations of a client that is down as lost, so one that is not ready here is disconnected. */
+export function lingeringText({ id, clientId, clientName, tasks }: GroupAllocation, isClientReady: boolean): string {
+  const subject = `The replacement waits for the end of allocation ${id.slice(0, 8)}`;
+  if (!isClientReady)
+    return (
+      `${subject}, whose client ${clientName} is disconnected. If the client is dead, purge it with ` +
+      `\`nomad operator api -X PUT /v1/node/${clientId}/purge\`. ` +
+      "Nomad then replaces all of its allocations, even those with replace = false."
+    );
+  const [task] =
+    [...tasks].find(([, { state }]) => state === "running") ??
+    [...tasks].find(([, { state }]) => state !== "dead") ??
+    [];
+  const cause = task === undefined ? "" : `, whose task "${task}" has not finished`;
+  return `${subject} on ${clientName}${cause}. Look at it with \`nomad alloc status ${id.slice(0, 8)}\`, and end the task if it hangs.`;
 }
 
 export function healthText({ allocationId, node, problem }: UnhealthyAllocation): string {

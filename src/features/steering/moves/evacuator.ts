@@ -93,7 +93,8 @@ export class Evacuator implements MoveSearch {
         avoided: new Set([...avoided, note.clientId]),
         minHealthyOthers: DEFAULT_MIN_HEALTHY,
       };
-      const stay = await this.#obstacleTo(stop, job, live, signal);
+      let stay = await this.#obstacleTo(stop, job, live, signal);
+      if (stay?.code === "old-version") stay = (await guard.reasonInUpdate(allocation.group, live, signal)) ?? stay;
       const verdict = stay === undefined ? await guard.judge(stop, signal) : { stay };
       const subject = { node: note.node, ...name, group: allocation.group, allocationId: allocation.id };
       if (verdict.stay !== undefined) {

@@ -19,8 +19,35 @@ const MIN_HEALTHY_DEADLINE_MS = 300_000;
 /** After this time, a move does not keep other groups on a bad node. It is Nomad's default `progress_deadline`. */
 const OVERDUE_AFTER_MS = 600_000;
 const ABANDON_AFTER_MS = 3_600_000;
+/** A stopped allocation lingers if it still runs this long after its delays and kill timeouts. */
+const LINGERS_AFTER_MS = 600_000;
+const ENDED_STATUSES = ["complete", "failed", "lost"];
 
-/** `all` has the allocations of the move's job, and `healthOf` must cover the live replacements. */
+/**
+ * Returns the stopped allocation while Nomad lets the replacement wait for its end. A `poststop` task can take any time,
+ * and a disconnected client reports nothing.
+ */
+export function awaitedAllocation(
+  move: Pick<StoredMove, "allocationId" | "group">,
+  all: readonly GroupAllocation[],
+): GroupAllocation | undefined {
+  const stopped = all.find(({ id, status }) => id === move.allocationId && !ENDED_STATUSES.includes(status));
+  return replacementsOf(move, all).every(({ status }) => status === "pending") ? stopped : undefined;
+}
+
+/** Records in the move whether its stopped allocation has ended, or lingers. */
+export function withShutdown<Move extends StoredMove>(
+  move: Move,
+  { health }: MovableGroup,
+  all: readonly GroupAllocation[],
+  nowMs: number,
+): Move {
+  if (!move.isStopped || move.endedAtMs !== undefined) return move;
+  if (awaitedAllocation(move, all) === undefined) return { ...move, endedAtMs: nowMs, isLingering: undefined };
+  return ageMs(move.atMs, nowMs) > health.maxShutdownMs + LINGERS_AFTER_MS ? { ...move, isLingering: true } : move;
+}
+
+/** `move` comes from withShutdown(). `all` has the allocations of its job, and `healthOf` must cover the live replacements. */
 export function moveProgress(
   move: StoredMove,
   group: MovableGroup,
@@ -31,18 +58,18 @@ export function moveProgress(
   if (!move.isStopped) {
     const moved = all.find(({ id }) => id === move.allocationId);
     if (moved?.isLive === false) return "stopped";
-    return moved === undefined || ageMs(move, nowMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
+    return moved === undefined || ageMs(move.atMs, nowMs) > CALL_LOST_AFTER_MS ? "over" : "requested";
   }
   const replacements = replacementsOf(move, all);
   const live = replacements.filter(({ isLive }) => isLive);
   const problems = live.flatMap((one) => healthOf(one).problem?.code ?? []).filter((code) => code !== "task-settling");
   const serves = problems.length === 0 && live.every((one) => servesAsWell(one, move, healthOf));
   const isPlaced = all.filter((one) => one.group === move.group && one.isLive).length >= group.count;
-  if ((isPlaced && serves) || isAbandoned(move, nowMs)) return "over";
+  if ((isPlaced && serves) || isAbandoned(move, nowMs, group.health.maxShutdownMs)) return "over";
   const hasCrashed =
     replacements.some(({ status }) => status === "failed") ||
     problems.some((code) => code === "task-down" || code === "task-restarted");
-  const isLate = ageMs(move, nowMs) > deadlineMs(group.health);
+  const isLate = move.endedAtMs !== undefined && ageMs(move.endedAtMs, nowMs) > deadlineMs(group.health);
   if (hasCrashed || isLate) return "failed";
   return isPlaced || replacements.length > 0 ? "starting" : "placing";
 }
@@ -57,9 +84,8 @@ function servesAsWell(replacement: GroupAllocation, { served }: StoredMove, heal
   return servedWorseBy(instances, expected).length === 0;
 }
 
-/** Nomad starts a replacement only after the stopped allocation has ended. */
-function deadlineMs({ maxShutdownMs, healthyDeadlineMs, isUnchecked }: HealthRules): number {
-  return maxShutdownMs + Math.max(MIN_HEALTHY_DEADLINE_MS, healthyDeadlineMs) + (isUnchecked ? UNCHECKED_WAIT_MS : 0);
+function deadlineMs({ healthyDeadlineMs, isUnchecked }: HealthRules): number {
+  return Math.max(MIN_HEALTHY_DEADLINE_MS, healthyDeadlineMs) + (isUnchecked ? UNCHECKED_WAIT_MS : 0);
 }
 
 /** Returns the allocations that have taken a stopped one's place, including those that have ended. */
@@ -77,14 +103,15 @@ export function replacementsOf(
 }
 
 export function isOverdue(move: StoredMove, nowMs: number): boolean {
-  return ageMs(move, nowMs) > OVERDUE_AFTER_MS;
+  return ageMs(move.atMs, nowMs) > OVERDUE_AFTER_MS;
 }
 
-export function isAbandoned(move: StoredMove, nowMs: number): boolean {
-  return ageMs(move, nowMs) > ABANDON_AFTER_MS;
+/** The time counts from the end of the stopped allocation, or else from when that should have ended. */
+export function isAbandoned({ atMs, endedAtMs }: StoredMove, nowMs: number, maxShutdownMs = 0): boolean {
+  return ageMs(endedAtMs ?? atMs, nowMs) > ABANDON_AFTER_MS + (endedAtMs === undefined ? maxShutdownMs : 0);
 }
 
 /** A wall clock that has jumped back must not prolong a wait. */
-function ageMs(move: StoredMove, nowMs: number): number {
-  return Math.abs(nowMs - move.atMs);
+function ageMs(sinceMs: number, nowMs: number): number {
+  return Math.abs(nowMs - sinceMs);
 }

@@ -29,7 +29,7 @@ export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction 
     : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun, allocationId };
 }
 
-type NamedAllocation = JobName & { group: string; allocationId: string };
+export type NamedAllocation = JobName & { group: string; allocationId: string };
 
 export function allocationText(allocation: NamedAllocation): string {
   return `Allocation ${allocation.allocationId.slice(0, 8)} of job ${jobText(allocation)}, group ${allocation.group}.`;

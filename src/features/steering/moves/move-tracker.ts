@@ -4,12 +4,21 @@ import { isRefusal } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
+import { lingeringText } from "../health/health-text.js";
 import type { AllocationMove, Ledger, StoredMove } from "../ledger.js";
-import { isAbandoned, isOverdue, type MovePhase, moveProgress, replacementsOf } from "./move-progress.js";
-import { actionOf, type MoveStep } from "./move-step.js";
+import {
+  awaitedAllocation,
+  isAbandoned,
+  isOverdue,
+  type MovePhase,
+  moveProgress,
+  replacementsOf,
+  withShutdown,
+} from "./move-progress.js";
+import { actionOf, type MoveStep, type NamedAllocation } from "./move-step.js";
 
 export interface MoveTrackerDeps {
-  nomad: Pick<NomadSteering, "job" | "allocations">;
+  nomad: Pick<NomadSteering, "job" | "allocations" | "client">;
   health: HealthReader;
   clock: Pick<Clock, "nowMs">;
   /** Gets each move that has ended in time with a replacement that serves. */
@@ -43,12 +52,21 @@ export class MoveTracker {
   /** Returns true if a replacement serves or none is needed, however long ago the stop was. Rejects with NomadError. */
   async isReplaced(stopped: Omit<StoredMove, "atMs" | "isStopped">, signal: AbortSignal): Promise<boolean> {
     // The move is dated now, so that it cannot count as over merely because its deadline has passed.
-    const phase = await this.#readPhase({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal);
+    const { phase } = await this.#read({ ...stopped, isStopped: true, atMs: this.deps.clock.nowMs() }, signal);
     return phase === "over" || phase === "served";
   }
 
-  async #check(move: AllocationMove, signal: AbortSignal) {
-    const phase = await this.#readPhase(move, signal);
+  /** Says what a replacement waits for, and what to do. Undefined if the stopped allocation has ended. Rejects with NomadError. */
+  async lingeringText(stopped: NamedAllocation, signal: AbortSignal): Promise<string | undefined> {
+    const { nomad } = this.deps;
+    const awaited = awaitedAllocation(stopped, await nomad.allocations(stopped, { signal }));
+    if (awaited === undefined) return undefined;
+    const client = await nomad.client(awaited.clientId, { signal });
+    return lingeringText(awaited, client.isReady);
+  }
+
+  async #check(before: AllocationMove, signal: AbortSignal) {
+    const { phase, move } = await this.#read(before, signal);
     if (phase === "served") {
       this.deps.onServed?.(move);
       return { phase: "over" as const, move };
@@ -60,21 +78,25 @@ export class MoveTracker {
   }
 
   /** Rejects only until the move's deadline, so that an unreadable job holds up the others no longer than an unhealthy one. */
-  async #readPhase(move: StoredMove, signal: AbortSignal): Promise<MovePhase | "served"> {
+  async #read<Move extends StoredMove>(
+    before: Move,
+    signal: AbortSignal,
+  ): Promise<{ phase: MovePhase | "served"; move: Move }> {
     const { nomad, health, clock } = this.deps;
     try {
-      const job = await undefinedOnError("not-found", nomad.job(move, { signal }));
-      const group = job?.groups.get(move.group);
-      if (job === undefined || job.isStopped || group === undefined) return "over";
-      const all = await nomad.allocations(move, { signal });
+      const job = await undefinedOnError("not-found", nomad.job(before, { signal }));
+      const group = job?.groups.get(before.group);
+      if (job === undefined || job.isStopped || group === undefined) return { phase: "over", move: before };
+      const all = await nomad.allocations(before, { signal });
+      const move = withShutdown(before, group, all, clock.nowMs());
       const live = replacementsOf(move, all).filter(({ isLive }) => isLive);
       const phase = moveProgress(move, group, all, await health.read(job, live, signal), clock.nowMs());
       // A move is also over if its stop was lost, its group has shrunk, or the leader has given up on it.
       const hasServed = phase === "over" && move.isStopped && live.length > 0 && !isOverdue(move, clock.nowMs());
-      return hasServed ? "served" : phase;
+      return { phase: hasServed ? "served" : phase, move };
     } catch (error) {
-      if (!isOverdue(move, clock.nowMs())) throw error;
-      return isRefusal(error) || isAbandoned(move, clock.nowMs()) ? "over" : "starting";
+      if (!isOverdue(before, clock.nowMs())) throw error;
+      return { phase: isRefusal(error) || isAbandoned(before, clock.nowMs()) ? "over" : "starting", move: before };
     }
   }
 }

@@ -82,9 +82,11 @@ export class Mover {
     if (evacuation.move !== undefined || evacuation.actions !== undefined) return evacuation;
     // Only moves for a rank wait for earlier replacements, so a failed read of those must not hold up an evacuation.
     const progress = await this.#tracker.checkReplacing(ledger, signal);
+    // A lingering allocation says nothing about other replacements, so no other job waits for it.
+    const replacing = progress.replacing?.filter(({ isLingering }) => !isLingering);
     return {
       ...progress,
-      ...(await follower?.findNextMove({ ...round, ledger: { ...ledger, ...progress } }, avoided)),
+      ...(await follower?.findNextMove({ ...round, ledger: { ...ledger, ...progress, replacing } }, avoided)),
     };
   }
 

@@ -40,6 +40,8 @@ const REASONS = {
     "must-not-overlap": () =>
       "The group's disconnect block has replace = false, and two copies could run if a client lost contact during a move. " +
       "Stop the allocation yourself while its client is reachable, or remove that setting.",
+    "update-failed": ({ revert }: { revert: string }) =>
+      `The job's last update has failed or was rejected, and a move would start that version again. Run \`${revert}\`, or deploy a version that works.`,
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,

@@ -11,7 +11,8 @@ import type { HealthReader } from "../health/health-reader.js";
 import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { DependentJobs } from "./dependent-jobs.js";
-import type { Verdict } from "./stay-reason.js";
+import { failedUpdate } from "./failed-update.js";
+import type { StayReason, Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
   nomad: Pick<NomadSteering, "allocations" | "deployingGroups">;
@@ -29,7 +30,8 @@ export interface SafeStop {
 interface GroupReading {
   live: readonly GroupAllocation[];
   healthOf: HealthOf;
-  isDeploying: boolean;
+  /** The reason why the job's update holds the group back. */
+  update: StayReason | undefined;
   readAtMs: number;
 }
 
@@ -50,9 +52,7 @@ export class StopGuard {
     if (restart !== undefined) return { stay: restart };
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
-    // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
-    if (reading.isDeploying) return { stay: { code: "deploying" } };
-    const stay = reasonToStay(stop, this.job, reading.live, reading.healthOf);
+    const stay = reading.update ?? reasonToStay(stop, this.job, reading.live, reading.healthOf);
     if (stay !== undefined) return { stay };
     const instances = reading
       .healthOf(stop.allocation)
@@ -60,13 +60,28 @@ export class StopGuard {
     return { readAtMs: reading.readAtMs, served: instances && { jobVersion: this.job.version, instances } };
   }
 
+  /**
+   * Returns a reason if the group is being deployed, or if the job's update has failed. That tells whether `old-version`
+   * will end by itself. `allocations` has those of all groups. Rejects with NomadError.
+   */
+  async reasonInUpdate(
+    group: string,
+    allocations: readonly GroupAllocation[],
+    signal: AbortSignal,
+  ): Promise<StayReason | undefined> {
+    const { job } = this;
+    const deploying = await this.deps.nomad.deployingGroups(job, { signal });
+    // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
+    return deploying.includes(group) ? { code: "deploying" } : failedUpdate({ job, allocations, deploying }, group);
+  }
+
   /** The allocations are listed again, because the plans since the last list can take seconds. */
   async #read(group: string, signal: AbortSignal): Promise<GroupReading> {
     const { nomad, health, clock } = this.deps;
     const readAtMs = clock.monoMs();
-    const live = (await nomad.allocations(this.job, { signal })).filter((one) => one.isLive && one.group === group);
+    const allocations = await nomad.allocations(this.job, { signal });
+    const live = allocations.filter((one) => one.isLive && one.group === group);
     const healthOf = await health.read(this.job, live, signal);
-    const deploying = await nomad.deployingGroups(this.job, { signal });
-    return { live, healthOf, isDeploying: deploying.includes(group), readAtMs };
+    return { live, healthOf, update: await this.reasonInUpdate(group, allocations, signal), readAtMs };
   }
 }

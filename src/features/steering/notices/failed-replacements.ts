@@ -1,41 +1,56 @@
-/** Tracks each failed replacement until it serves, also after the mover has given up on its move. */
+/**
+ * Tracks each failed replacement until it serves, and each one that waits for a lingering allocation until that has
+ * ended. Both can last after the mover has given up on the move.
+ */
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { Ledger } from "../ledger.js";
 import type { MoveTracker } from "../moves/move-tracker.js";
-import { type FailedReplacement, MAX_ENTRIES, seenNow } from "./stored-notices.js";
+import { type FailedReplacement, MAX_ENTRIES, MAX_REASON_LENGTH, seenNow } from "./stored-notices.js";
+
+export type ReplacementReader = Pick<MoveTracker, "isReplaced" | "lingeringText">;
 
 /** The time from the stop in which a restart or another placement can still succeed unnoticed. */
 const WAIT_MS = 180_000;
 
-/** An entry ends when a replacement serves, or when its job or group is gone. It stays if Nomad cannot be read. */
+/** An entry also ends when its job or group is gone. It stays if Nomad cannot be read. */
 export async function reviewFailedReplacements(
   before: readonly FailedReplacement[],
   { move, replacing = [] }: Ledger,
-  tracker: Pick<MoveTracker, "isReplaced">,
+  tracker: ReplacementReader,
   { nowMs, signal }: { nowMs: number; signal: AbortSignal },
 ): Promise<FailedReplacement[]> {
-  const entries = [...before];
-  for (const { namespace, jobId, group, allocationId, node, served, atMs, hasFailed } of replacing.concat(move ?? []))
-    if (hasFailed === true && !before.some((known) => known.allocationId === allocationId))
-      entries.push({
-        namespace,
-        jobId,
-        group,
-        allocationId,
-        node,
-        sinceMs: atMs,
-        isDue: false,
-        ...(served && { served }),
-      });
+  const added = replacing
+    .concat(move ?? [])
+    .filter(({ hasFailed, isLingering }) => hasFailed === true || isLingering === true)
+    .filter(({ allocationId }) => !before.some((known) => known.allocationId === allocationId))
+    .map(({ namespace, jobId, group, allocationId, node, served, atMs, hasFailed }) => ({
+      namespace,
+      jobId,
+      group,
+      allocationId,
+      node,
+      sinceMs: atMs,
+      isDue: false,
+      ...(served && { served }),
+      ...(hasFailed !== true && { isLingering: true }),
+    }));
 
   const lasting: FailedReplacement[] = [];
-  for (const entry of entries.slice(0, MAX_ENTRIES)) {
+  for (const entry of [...before, ...added].slice(0, MAX_ENTRIES)) {
     try {
-      if (!(await tracker.isReplaced(entry, signal))) lasting.push({ ...entry, ...seenNow(entry, WAIT_MS, nowMs) });
+      const current = await review(entry, tracker, signal);
+      if (current !== undefined) lasting.push({ ...current, ...seenNow(entry, WAIT_MS, nowMs) });
     } catch (error) {
       if (!(error instanceof NomadError)) throw error;
       lasting.push(entry);
     }
   }
   return lasting;
+}
+
+async function review(entry: FailedReplacement, tracker: ReplacementReader, signal: AbortSignal) {
+  if (await tracker.isReplaced(entry, signal)) return undefined;
+  if (entry.isLingering !== true) return entry;
+  const reason = await tracker.lingeringText(entry, signal);
+  return reason === undefined ? undefined : { ...entry, reason: reason.slice(0, MAX_REASON_LENGTH) };
 }

@@ -2,12 +2,11 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { readLedger } from "../ledger.js";
-import type { MoveTracker } from "../moves/move-tracker.js";
 import type { Stay } from "../moves/stay.js";
 import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import type { UpdateGuard } from "../update-guard.js";
 import { BlockedMoves, type BlockedMovesDeps } from "./blocked-moves.js";
-import { reviewFailedReplacements } from "./failed-replacements.js";
+import { type ReplacementReader, reviewFailedReplacements } from "./failed-replacements.js";
 import { reviewFrozenRanks } from "./frozen-ranks.js";
 import { reviewHoldingJobs } from "./held-clients.js";
 import type { LostPolicies } from "./lost-policies.js";
@@ -15,7 +14,7 @@ import { noticesKey, readNotices, type StoredNotices } from "./stored-notices.js
 
 export interface NoticeKeeperDeps extends Omit<BlockedMovesDeps, "isFrozen"> {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
-  tracker: Pick<MoveTracker, "isReplaced">;
+  tracker: ReplacementReader;
   lostPolicies: Pick<LostPolicies, "review">;
   guard: Pick<UpdateGuard, "holds" | "stuckJobs">;
   stays: () => readonly Stay[];

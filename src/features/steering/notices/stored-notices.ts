@@ -31,6 +31,9 @@ const replacementFields = {
   group: json.text,
   node: json.text,
   served: json.optional(json.object(servedFields)),
+  /** True if the replacement only waits for that allocation's end. `reason` then says why, and what to do. */
+  isLingering: json.optional(flag),
+  reason: json.optional(json.string),
   ...timingFields,
 };
 

@@ -50,6 +50,15 @@ describe("the status line with a watchdog's report", () => {
     });
   });
 
+  test("does not call a replacement failed that waits for the old allocation", () => {
+    const reason = "The replacement waits for the end of allocation 7be01c52.";
+    const notices = [{ kind: "replacement-failed", count: 1, first: ["mail"], sinceMs: NOW_MS, reason }];
+    expect(statusWith({ notices })).toMatchObject({
+      suspect: "A replacement allocation cannot start in 1 job: mail.",
+      advice: expect.stringContaining(reason),
+    });
+  });
+
   test.each([
     {
       isController: true,

@@ -84,6 +84,19 @@ describe("steeringCalls", () => {
     },
   );
 
+  test("planAllocations reports only the obstacles of the group that it has added", async () => {
+    const tied = { ConstraintFiltered: { "${node.unique.name} = edge-4": 5 } };
+    const plan = (FailedTGAllocs: object) =>
+      respondingWith({ FailedTGAllocs }).nomad.planAllocations(
+        { ...JOB, document: { TaskGroups: [{ Name: "front" }, { Name: "back" }] } },
+        { group: "front", count: 1 },
+      );
+    expect(await plan({ back: tied })).toEqual([]);
+    expect(await plan({ back: tied, "front-ibrl-plan": { DimensionExhausted: { cpu: 2 } } })).toEqual([
+      "cpu exhausted",
+    ]);
+  });
+
   test("movableJobs lists only service jobs that run and have opted in", async () => {
     const job = { Namespace: "team", ID: "web", Type: "service", Meta: { ibrl_leave_bad_hosts: "true" } };
     const { nomad } = respondingWith([
@@ -139,6 +152,7 @@ describe("steeringCalls", () => {
   test.each([
     [{}, []],
     [{ FailedTGAllocs: { front: { DimensionExhausted: { memory: 1 } } } }, ["memory exhausted"]],
+    [{ FailedTGAllocs: { back: { ConstraintFiltered: { "${meta.rack} = r9": 4 } } } }, []],
     [{ Annotations: { PreemptedAllocs: [{}] } }, ["it would preempt other allocations"]],
   ])("planExtraAllocation raises only one group's count, and turns the plan %j into %j", async (plan, obstacles) => {
     const back = { Name: "back", Count: 1 };

@@ -110,6 +110,41 @@ describe.each(["consul", "nomad"])("an allocation with tags in the registry of %
   });
 });
 
+describe("a job whose update has failed", () => {
+  /** The group `web` has the current version 6, and the group `batch` still runs version 4. */
+  const halfUpdated = (Update: object, deployment = "failed") => ({
+    prepare: (model: EligibilityModel) => {
+      const job = model.jobs.get("cart")!;
+      const web = { Name: "web", Count: 3, Affinities: rankAffinities("near") };
+      Object.assign(job, { version: 6, deployment, deployedGroup: "batch" });
+      job.fields = { TaskGroups: [web, { Name: "batch", Count: 1, Update }] };
+      for (const one of job.allocations) one.jobVersion = 6;
+      job.allocations.push({ ...job.allocations[0]!, id: "batch-0", name: "batch-0", group: "batch", jobVersion: 4 });
+    },
+  });
+  const REVERT = /last update has failed.* `nomad job revert -namespace=default cart 4`/;
+
+  test.each(["rank", "fault", "ineligible"] as const)(
+    "stops nothing after another group's canary: %s",
+    async (motive) => {
+      expect(await outcome({ motive, ...halfUpdated({ Canary: 1 }) })).toMatch(REVERT);
+    },
+  );
+
+  test("moves a group while only another one is being deployed, or has failed without canaries", async () => {
+    expect(await outcome(halfUpdated({ Canary: 1 }, "running"))).toBe("moves");
+    expect(await outcome(halfUpdated({ Canary: 0 }))).toBe("moves");
+  });
+
+  test.each([
+    { deployment: "failed", reason: /`nomad job revert -namespace=default cart 0`/ },
+    { deployment: "running", reason: /until the job's deployment has ended/ },
+  ])("tells an old allocation on a bad node of the $deployment deployment", async ({ deployment, reason }) => {
+    const prepare = (model: EligibilityModel) => Object.assign(model.jobs.get("cart")!, { version: 2, deployment });
+    expect(await outcome({ motive: "ineligible", prepare })).toMatch(reason);
+  });
+});
+
 describe("a group that does not even leave a faulty node", () => {
   const VOLUME = { Volumes: { spool: { Type: "host" } } };
 

@@ -99,25 +99,65 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
 });
 
 describe("MoveTracker's deadline", () => {
+  /** The stopped allocation still runs, so its replacement is pending. */
+  async function duringShutdown(options: Parameters<typeof afterFirstStop>[0] = {}) {
+    const made = await afterFirstStop(options);
+    const stopped = made.job.allocations[0]!;
+    stopped.fields = { ClientStatus: "running" };
+    made.replacement.fields = { ClientStatus: "pending" };
+    const isLingering = async () => (await made.model.ledger()).replacing?.[0]?.isLingering === true;
+    return { ...made, isLingering, end: () => (stopped.fields = {}) };
+  }
+
   test.each([
-    { title: "the group's shutdown_delay", group: { ShutdownDelay: 420e9 }, seconds: 720 },
+    { title: "a short shutdown", shutdownS: 20, deadlineS: 300 },
+    { title: "a poststop task of nine minutes", shutdownS: 540, deadlineS: 300 },
+    { title: "almost an hour", shutdownS: 3_500, deadlineS: 300 },
+    { title: "a delay of two hours", shutdownS: 7_200, deadlineS: 300, group: { ShutdownDelay: 7_200e9 } },
     {
-      title: "a task's shutdown_delay and kill_timeout",
-      group: { Tasks: [{ Name: "main", ShutdownDelay: 90e9, KillTimeout: 60e9 }] },
-      seconds: 450,
+      title: "a longer healthy_deadline",
+      shutdownS: 400,
+      deadlineS: 480,
+      group: { Update: { HealthyDeadline: 480e9 } },
     },
     {
-      title: "the wait of a group without a check",
+      title: "no check",
+      shutdownS: 60,
+      deadlineS: 420,
       group: { Services: [{}] },
-      seconds: 420,
       isEvacuated: true,
       onNodes: [3, 2, 4],
     },
-  ])("includes $title", async ({ seconds, ...options }) => {
-    const { replacement, stops, stateAfter } = await afterFirstStop(options);
-    replacement.fields = { ClientStatus: "pending" };
-    expect(await stateAfter(seconds - 10)).toBe("open");
-    expect(await stateAfter(20)).toBe("failed");
+  ])("begins when the old allocation has ended, with $title", async ({ shutdownS, deadlineS, ...options }) => {
+    const { end, stops, startLeader, stateAfter } = await duringShutdown(options);
+    expect(await stateAfter(shutdownS)).toBe("open");
+    end();
+    expect(await stateAfter(100)).toBe("open");
+    startLeader();
+    expect(await stateAfter(deadlineS - 110)).toBe("open");
+    expect(await stateAfter(30)).toBe("failed");
+    expect(stops()).toBe(1);
+  });
+
+  test("an allocation lingers ten minutes after its delays and kill timeouts, until it has ended", async () => {
+    const group = { ShutdownDelay: 30e9, Tasks: [{ Name: "main", ShutdownDelay: 90e9, KillTimeout: 60e9 }] };
+    const { end, isLingering, stateAfter } = await duringShutdown({ group });
+    await stateAfter(770);
+    expect(await isLingering()).toBe(false);
+    expect(await stateAfter(20)).toBe("open");
+    expect(await isLingering()).toBe(true);
+    end();
+    await stateAfter(10);
+    expect(await isLingering()).toBe(false);
+  });
+
+  test("other jobs move while an allocation lingers, even a group of one, but its own group does not", async () => {
+    const { model, stops, stateAfter } = await duringShutdown();
+    await stateAfter(620);
+    const group = { Affinities: rankAffinities("near"), Meta: { ibrl_min_healthy: "0" } };
+    model.addJobOnNodes("mail", [3], { followsRanks: true, group });
+    await stateAfter(150);
+    expect(model.calls).toContain("stop mail-0");
     expect(stops()).toBe(1);
   });
 });

@@ -56,7 +56,7 @@ function cluster() {
     { stay, replacing, ranks = [{ policy: "near" }], lost = [], stuck = [], waiting = [], isNomadDown }: World = {},
   ) => {
     await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
-    const nomad = isNomadDown ? { job: unreachable, allocations: unreachable } : model.nomad();
+    const nomad = isNomadDown ? { job: unreachable, allocations: unreachable, client: unreachable } : model.nomad();
     const keeper = new NoticeKeeper({
       consul,
       nomad,
@@ -123,6 +123,21 @@ describe("NoticeKeeper", () => {
     expect(await lead(4, { replacing: [{ ...FAILED_MOVE, served }] })).toEqual(["replacement-failed api"]);
     expect(await lead(90)).toEqual(["replacement-failed api"]);
     model.warningNodes.clear();
+    expect(await lead(1)).toEqual([]);
+  });
+
+  test("names the task or the disconnected client for which a replacement waits, until the allocation has ended", async () => {
+    const { consul, model, allocation, lead } = cluster();
+    const reason = async () => dueNotices((await readNotices(consul, "dc1")).notices)[0]?.reason;
+    const TaskStates = { main: { State: "dead", Restarts: 0 }, archive: { State: "running", Restarts: 0 } };
+    Object.assign(allocation, { isLive: false, fields: { ClientStatus: "running", TaskStates } });
+    const lingering = { ...FAILED_MOVE, ...ALLOCATION, hasFailed: false, isLingering: true };
+    expect(await lead(4, { replacing: [lingering] })).toEqual(["replacement-failed api"]);
+    expect(await reason()).toMatch(/on nomad-1, whose task "archive" has not finished.*nomad alloc status api-0/);
+    model.client(1).isReady = false;
+    expect(await lead(120)).toEqual(["replacement-failed api"]);
+    expect(await reason()).toMatch(/nomad-1 is disconnected.* PUT \/v1\/node\/client-1\/purge.* replace = false\.$/);
+    allocation.fields = { ClientStatus: "lost" };
     expect(await lead(1)).toEqual([]);
   });
 

@@ -1,0 +1,35 @@
+/** Recognizes a service job whose update has failed and has not been reverted. It does no I/O. */
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import {
+  canaryGroupsOf,
+  olderVersionRunning,
+  revertCommand,
+  versionToRevertTo,
+} from "../../../agents/nomad/steering/stuck-job.js";
+import type { GroupObstacle } from "./stay-reason.js";
+
+export interface JobState {
+  job: MovableJob;
+  /** The allocations of all groups. */
+  allocations: readonly GroupAllocation[];
+  /** The groups that an active deployment covers. */
+  deploying: readonly string[];
+}
+
+/**
+ * Returns why the group stays until the job is reverted. A stop in any group would wake a stuck job. Another failed
+ * update holds back only the groups that it has left half done, whose replacements would run the failed version.
+ */
+export function failedUpdate({ job, allocations, deploying }: JobState, group: string): GroupObstacle | undefined {
+  if (deploying.length > 0) return undefined;
+  const { namespace, jobId, version, document } = job;
+  const canaryGroups = canaryGroupsOf(document);
+  const members = allocations.filter((one) => one.group === group);
+  const revertTo =
+    versionToRevertTo({ version, isSystem: false, canaryGroups, deployment: undefined, allocations }, () => true) ??
+    olderVersionRunning(members, version);
+  return revertTo === undefined
+    ? undefined
+    : { code: "update-failed", revert: revertCommand({ namespace, jobId, revertTo }) };
+}
