@@ -60,7 +60,7 @@ export type CauseHint =
   | NodeCauseHint
   /** The node runs this service and has no sidecar, so the finding rests on handshakes with its Consul agent. */
   | { type: "target-host"; service: string }
-  /** The node probes nobody either, which no firewall explains. Up to release 0.6, a slow clock shows only in this way. */
+  /** The node probes nobody either, which no firewall explains. */
   | { type: "no-peers" }
   /** The dead links have had no reply since they were first probed. */
   | { type: "never-worked" }

@@ -1,6 +1,6 @@
 /**
  * Turns a time without a writer into an entry of the history, so that it does not pass for a time without faults. The
- * entry has a kind and a scope that release 0.6 reads, and a hint that it skips. Pure.
+ * entry has an ordinary kind and scope, and a hint that marks it as a gap. Pure.
  */
 import type { Fault } from "../diagnosis/summary/faults.js";
 import { isTokenRevoked } from "../diagnosis/summary/own-failures.js";

@@ -94,7 +94,7 @@ export function formatMonth(atMs: number): string {
 }
 
 /**
- * The key has no hyphen, because release 0.5 would take it for a traffic report's. It ends in the ID of the key that
+ * The key has no hyphen, which tells it from a traffic report's. It ends in the ID of the key that
  * began the total, so that a reinstalled node does not overwrite its predecessor's.
  */
 export function monthlyTotalKey({ datacenter, node, monthStartMs }: MonthlyTotal, publicKeyHex: string): string {

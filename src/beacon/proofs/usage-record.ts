@@ -211,7 +211,7 @@ export function usageKey(record: Pick<UsageStatement, "node" | "datacenter" | "p
   return usagePrefix(record.datacenter, record.node) + statementName(record);
 }
 
-/** Returns the KV key to which a report moves when a new machine takes its node's name. Release 0.10 ignores that key. */
+/** Returns the KV key to which a report moves when a new machine takes its node's name. */
 export function inheritedUsageKey(key: string, signerHex: string): string {
   return `${key}.${keyIdOf(signerHex)}`;
 }

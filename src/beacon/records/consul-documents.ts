@@ -159,7 +159,7 @@ export function serviceMeta(verified: Verified<Beacon>): Record<string, string> 
 
 /**
  * Returns additional tags and metadata with which DNS queries and catalog filters find good nodes. Readers do not
- * compare them with the beacon, because the network state is not signed and release 0.2 does not write them.
+ * compare them with the beacon, because the network state is not signed.
  */
 export function networkLabels(
   beacon: Beacon,

@@ -1,6 +1,6 @@
 /**
  * A node can sign these faults, which are numbered on the wire in this order. diagnosis/kinds.ts interprets them.
- * A degraded fault has its own number, because release 0.2 ignores an unknown one and reports a known one as bad.
+ * A degraded fault has its own number, because the number alone gives a fault's level.
  */
 export const FAULT_CODES = [
   "no-answer",

@@ -5,7 +5,7 @@
  * never what is trusted.
  *
  * While a node reports active faults, a second key lists the affected peers. From it a node learns of a fault that only
- * its peers can see, such as a closed port. Release 0.2 ignores that key.
+ * its peers can see, such as a closed port.
  */
 import { createHash } from "node:crypto";
 import { NODES_PREFIX } from "./consul-documents.js";

@@ -19,7 +19,6 @@ export class EligibilityActions {
   /** Reads the actions from Consul KV. It never rejects, and records a failure in `problem` instead. */
   async read(stored: Pick<StoredRecords, "eligibility">): Promise<void> {
     try {
-      // A 0.1 or 0.2 sidecar does not know this request and responds with its policies, which are ignored.
       this.#report = nomadReportOf(await stored.eligibility({ timeoutMs: READ_TIMEOUT_MS }));
       this.problem = undefined;
     } catch (error) {

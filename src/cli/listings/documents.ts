@@ -34,7 +34,7 @@ function metricsNodeJson(view: NodeView) {
     measuredBy: figures.measuredBy,
     queueDepth: figures.queueDepth,
     pricePerGb,
-    /** True if no price was configured. A 0.1 sidecar does not report this. */
+    /** True if no price was configured. */
     priceIsDefault: pricePerGb !== undefined && figures.setPricePerGb === undefined,
     reputation: reputation === undefined ? undefined : { score: reputation, observers: view.reputation?.observers },
     uptime: figures.uptime,

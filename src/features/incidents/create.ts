@@ -75,7 +75,6 @@ export function createIncidents(
     if (isReportedDown() || core.diagnosis.current?.state === "bad") findingAtMs = nowMs;
     if (isBlind() || self.problems.has("clock") || notifier?.isFailing) failedAtMs = nowMs;
     const hasFailed = nowMs - failedAtMs < FAILURE_MEMORY_MS;
-    // A failure counts as a finding too, so that a sidecar of release 0.4 takes over.
     const hasFinding = hasFailed || nowMs - findingAtMs < FINDING_MEMORY_MS;
     return { canNotify: notifier !== undefined, hasFailed, hasFinding, keepsRoster: true };
   };

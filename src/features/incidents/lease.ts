@@ -213,8 +213,8 @@ function planStep(lease: StoredLease | undefined, { node, offer, ownIndex }: Can
 }
 
 /**
- * A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. The roster
- * can only break a tie, or a sidecar of release 0.6 would take the lease back.
+ * A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. Every
+ * sidecar keeps the roster, but 0.13 counts that too, and both releases must agree on the ranks.
  */
 function rankOf({ canNotify, hasFailed, hasFinding, keepsRoster }: Offer): number {
   return (canNotify ? 8 : 0) + (hasFailed ? 0 : 4) + (hasFinding ? 0 : 2) + (keepsRoster ? 1 : 0);

@@ -20,7 +20,7 @@ export const WORKLOAD_STATES = ["running", "starting", "waiting", "failed", "los
 
 export interface WorkloadStatus {
   id: string;
-  /** The workload's display name. A sidecar of release 0.1 does not send it. */
+  /** The workload's display name. */
   name?: string;
   /** The ID of the newest allocation, or undefined if Nomad has created none. */
   allocationId: string | undefined;

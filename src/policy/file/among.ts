@@ -1,6 +1,6 @@
 /**
  * Parses and applies the selectors of `policy put --among`, such as `node.class=compute` or `meta.rack!=r1,r2`. They
- * limit a policy's ranks to some of Nomad's clients. A policy keeps them in tags, because release 0.7 refuses an unknown
+ * limit a policy's ranks to some of Nomad's clients. A policy keeps them in tags, because an older leader refuses an unknown
  * field, but ignores an unknown tag.
  */
 

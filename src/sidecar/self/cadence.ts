@@ -7,7 +7,7 @@
 export const CLUSTER_WRITES_PER_S = 32;
 /** A node whose values do not change writes at this rate, counting both its service and its state. */
 export const IDLE_WRITES_PER_S = 0.02;
-/** All sidecars share this budget for traffic data in KV. It is five times what a command of release 0.5 can read. */
+/** All sidecars share this budget for traffic data in KV. */
 const CLUSTER_USAGE_BYTES = 128_000_000;
 /** The assumed size of a signed beacon until the node has sent one. */
 export const TYPICAL_BEACON_BYTES = 180;

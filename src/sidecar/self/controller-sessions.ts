@@ -22,7 +22,7 @@ export async function hasControllerNode(consul: Pick<ConsulApi, "nodeEntry">, op
   return (await consul.nodeEntry(CONTROLLER_NODE, options)) !== null;
 }
 
-/** Also corrects the address, which was a name until release 0.11. Rejects with ConsulError. */
+/** Also corrects the address in a catalog entry of release 0.11 or earlier, which is a name. Rejects with ConsulError. */
 export async function ensureControllerNode(consul: ConsulConnection, options?: CallOptions): Promise<void> {
   const entry = await consul.nodeEntry(CONTROLLER_NODE, options);
   if (entry?.address !== CONTROLLER_ADDRESS) await consul.registerNode(CONTROLLER_NODE, CONTROLLER_ADDRESS, options);

@@ -6,7 +6,7 @@ import * as json from "../../../base/json/json-fields.js";
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";
 /** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
 export const FOLLOW_META_KEY = "ibrl_follow_ranks";
-/** With this value of that key, the leader only records what it would move. Release 0.12 takes the value for "false". */
+/** With this value of that key, the leader only records what it would move. */
 export const DRY_RUN = "dry-run";
 /** With this key too, a healthy allocation is also stopped for a better node in another Nomad datacenter. */
 export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";

@@ -1,6 +1,6 @@
 /**
  * Declares the faults of a Consul agent that look like faults of the network, with their words. Each is a hint on a kind
- * of kinds.ts, because release 0.4 ignores an unknown hint, but discards an incident of an unknown kind. Pure.
+ * of kinds.ts, because an older reader ignores an unknown hint, but discards an incident of an unknown kind. Pure.
  */
 import type { FindingKind } from "../kinds.js";
 

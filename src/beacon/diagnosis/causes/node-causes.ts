@@ -1,6 +1,6 @@
 /**
  * Has the words for faults that need a person, and that are not the network's. Each is a hint on a kind of kinds.ts,
- * because release 0.7 ignores an unknown hint, but discards an incident of an unknown kind. Pure.
+ * because an older reader ignores an unknown hint, but discards an incident of an unknown kind. Pure.
  */
 import type { CauseWords } from "./words.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";

@@ -7,7 +7,7 @@ export const NEVER_TESTED = ["bandwidth", "other ports", "containers' bridges", 
 export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */
   maxLossRatio: number;
-  /** The number of links without a successful scan, such as those to nodes with release 0.1 or 0.2. */
+  /** The number of links without a successful scan, such as those to nodes with --probe-scans off. */
   unscanned: number;
   /** Every scanned link passed packets of `packetBytes` bytes, and was tried with at least `paths` flows. */
   packetBytes?: number;

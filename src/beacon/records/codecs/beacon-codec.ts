@@ -78,10 +78,7 @@ export const beaconFields = {
     wire: "price_microusd_per_gb",
     copy: "ibrl-price-microusd",
   },
-  /**
-   * True if the operator set no price. Policies and JSON use the default price, but tables do not show it. Release 0.1
-   * never sets the field.
-   */
+  /** True if the operator set no price. Policies and JSON use the default price, but tables do not show it. */
   isDefaultPrice: { ...trueOrAbsent, wire: "default_price" },
   /** The node reports this reputation itself. It is between 0 and 1. */
   declaredReputation: optional(ratio("declared_reputation_ppm")),

@@ -31,7 +31,7 @@ import { FAULT_CODES, type FaultCode } from "../fault-codes.js";
 /** A network coordinate has 8 dimensions in Serf, so this limit is generous. */
 const MAX_COORDINATE_DIMENSIONS = 16;
 const MAX_COORDINATE_NS = 1e13;
-/** A link report has at most this many faults, because release 0.2 rejects a record with more. */
+/** A link report has at most this many faults, because every reader rejects a record with more. */
 export const MAX_FAULTS = 8;
 /**
  * A node signs at most this many faults that belong to none of its link reports, such as those of departed peers. They
@@ -249,7 +249,7 @@ const reportFields = {
   /** True if the peer's probes reach the signer. */
   isReceiving: { ...trueOrAbsent, wire: "receiving" },
   scanned: optional(message(scanCoverageFields)),
-  /** The current values are absent if the signer does not probe the peer, or runs release 0.2 or older. */
+  /** The current values are absent if the signer has no recent probe to the peer. */
   present: optional(message(currentValuesFields)),
 };
 /**

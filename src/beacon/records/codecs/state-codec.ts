@@ -281,7 +281,7 @@ const nodeStateFields = {
   zone: nonEmpty(text),
   /** Absent if no destination has a price of its own. */
   prices: optional(pricesField),
-  /** The signing sidecar's version, such as 0.2.0. Release 0.1 does not set it. */
+  /** The signing sidecar's version, such as 0.14.0. The states in exports of release 0.1 lack it. */
   version: optional(matching(/^[\w.+-]{1,64}$/)),
   /**
    * The node replies to path MTU probes in IP packets of up to this many bytes. If the field is absent, peers must not

@@ -158,7 +158,7 @@ export class RosterKeeper {
       const { nodeId, address, issuedAtMs, isDrained } = state.verified.record;
       // Without an outage since its last state, the client was pruned, as the former writer can be.
       if (isDrained || hasHadServersSince(issuedAtMs)) continue;
-      // The list of clients is out of date if only sidecars of release 0.6 have run since.
+      // The list of clients is out of date if no writer has kept it for a day.
       if ((outageSinceMs ?? noticedAtMs) - issuedAtMs > DAY_MS) continue;
       missing.set(node, {
         node,

@@ -93,10 +93,7 @@ export async function fetchWorkloadStatuses(id: string | undefined, options: Cal
   return (await callWorkloadsRpc({ id: id ?? "" }, options)).workloads;
 }
 
-/**
- * Returns each node's free capacity as a spawn would see it now. A sidecar of release 0.1 returns an empty list.
- * Rejects with ApiError.
- */
+/** Returns each node's free capacity as a spawn would see it now. Rejects with ApiError. */
 export async function fetchFreeCapacity(options: CallOptions): Promise<NodeAvailability[]> {
   return (await callWorkloadsRpc({ rooms: true }, options)).rooms;
 }

@@ -1,6 +1,6 @@
 /**
  * Declares what the leader says about itself in the value of its lock. A controller signs no record and Prometheus does
- * not scrape it, so commands and the watchdog read this report. A leader of release 0.8 writes none of these fields.
+ * not scrape it, so commands and the watchdog read this report.
  */
 import * as json from "../../../base/json/json-fields.js";
 import { MAX_DOWN_WORKLOADS } from "../../../beacon/records/codecs/state-codec.js";
@@ -15,7 +15,7 @@ export interface NamespacePermission {
   name: string;
   /** Nomad's error, if the leader may not move the namespace's jobs. */
   refusal?: string | undefined;
-  /** The capability that the token lacks. Release 0.10 names it only in `refusal`. */
+  /** The capability that the token lacks. */
   permission?: string | undefined;
 }
 
@@ -28,7 +28,7 @@ export interface LeaderReport {
   pausedUntilMs?: number | undefined;
   down?: readonly { id: string; name: string; reason: string; sinceMs: number }[] | undefined;
   stuck?: StuckCounts | undefined;
-  /** The number of allocations that stay for each reason. Release 0.9 writes neither this field nor the next. */
+  /** The number of allocations that stay for each reason. */
   staying?: readonly { reason: string; count: number }[] | undefined;
   /** The tested namespaces, among those with jobs that follow their ranks. */
   namespaces?: readonly NamespacePermission[] | undefined;

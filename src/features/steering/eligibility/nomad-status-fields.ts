@@ -1,7 +1,7 @@
 /** Declares the JSON that `cluster list`, `cluster faults` and the web page show. The browser imports this file too. */
 
 export interface NomadStatus {
-  /** The placement leader is null if there is none, or if the sidecar that was asked has a version before 0.4. */
+  /** The placement leader is null if there is none. */
   leader: string | null;
   /** The leader's --nomad-eligibility, or null if that is off. */
   mode: "on" | "dry-run" | null;

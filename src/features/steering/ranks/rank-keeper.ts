@@ -329,7 +329,7 @@ export class RankKeeper {
   #changeFor(client: RankedClient, retired: readonly string[], view: RoundView): MetadataChange | undefined {
     const meta: Record<string, string | null> = {};
     for (const policy of retired) if (client.ranks.has(policy)) meta[rankKey(policy)] = null;
-    // A leader of release 0.11 leaves the side behind when it removes a rank.
+    // A side goes with its policy, also if the rank has already been removed.
     for (const policy of client.sides?.keys() ?? [])
       if (retired.includes(policy) || !(client.ranks.has(policy) || this.#ranks.has(policy)))
         meta[sideKey(policy)] = null;

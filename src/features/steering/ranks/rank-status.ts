@@ -9,17 +9,17 @@ const rankStatus = json.object({
   policy: json.stringOrEmpty,
   /** Set if --nomad-policies has both the policy's name and a pattern that matches it. */
   isAlsoListed: json.lenient(json.boolean),
-  /** The status is about the policy with this SHA-256. Release 0.6 does not report it. */
+  /** The status is about the policy with this SHA-256. */
   hash: json.lenient(json.string),
   /** Nomad has yet to show this many clients' first rank by that version of the policy. */
   pendingClients: json.lenient(json.number),
-  /** The policy has selectors, and this says whether a client matches them. Release 0.7 does not report it. */
+  /** The policy has selectors, and this says whether a client matches them. */
   hasMatch: json.lenient(json.boolean),
-  /** These clients have rank 5, because that job's allocations fail to start there. Release 0.8 does not report them. */
+  /** These clients have rank 5, because that job's allocations fail to start there. */
   failingClients: json.lenient(json.array(json.object({ id: json.text, jobId: json.text }))),
-  /** The places of the policy's targets. Release 0.9 does not report them. */
+  /** The places of the policy's targets. */
   targets: json.lenient(json.validItems(targetField)),
-  /** True if the clients that take work show both sides. Release 0.11 does not report it. */
+  /** True if the clients that take work show both sides. */
   hasBothSides: json.lenient(json.boolean),
   /** The leader cannot keep the ranks up to date, for this reason. */
   problem: json.lenient(json.string),

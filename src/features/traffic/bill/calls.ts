@@ -34,7 +34,7 @@ export function billCalls(openStore: () => UsageStore | undefined): FeatureCalls
         const next = await mutex(() => nodes.next());
         if (next.done === true) return;
         const { trustedKey = "", rotations, terms, documents, isAssumedJobless = false, ...node } = next.value;
-        // A command up to release 0.8 would take such a node for one whose reports are missing.
+        // A client that has not asked for it would take such a node for one whose reports are missing.
         if (isAssumedJobless && request.with_assumed_jobless !== true) continue;
         await send({
           trusted_key: trustedKey,

@@ -1,4 +1,4 @@
-/** Saves the uptime histories. They have a file of their own, so that they also outlast a rollback to release 0.5. */
+/** Saves the uptime histories. */
 import { join } from "node:path";
 import * as json from "../../../base/json/json-fields.js";
 import { flag, matching, optional } from "../../../base/fields.js";

@@ -7,7 +7,7 @@ import type { ConsulApi } from "../../../../agents/consul/api.js";
 import { placementPrefix } from "../../../../beacon/records/consul-documents.js";
 import { matchesPattern } from "./ranked-names.js";
 
-/** A leader of release 0.6 knows no patterns, and would remove the ranks of matched policies if it saw their names. */
+/** The stored format has one key for the policies that a pattern matches, and one for the others. */
 const KEYS = { matched: "matched-ranks", named: "ranks" } as const;
 
 const policyNames = json.property("policies", json.validItems(json.string));
