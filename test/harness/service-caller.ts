@@ -18,10 +18,15 @@ export interface WebJob {
   memoryMb?: number;
 }
 
+export async function runWebJob(lab: JobLab, policy: string, job: WebJob): Promise<void> {
+  const blocks = await lab.run(`hypercore policy render ${policy}${job.hasSpread ? "" : " --no-spread"}`);
+  await runWebJobWith(lab, `${blocks}\n${FOLLOW_ANYWHERE}`, job);
+}
+
 /** An allocation passes its check while its task's directory has the file `healthy`. */
-export async function runWebJob(
+export async function runWebJobWith(
   lab: JobLab,
-  policy: string,
+  blocks: string,
   { name, count, provider, maxPerNode, hasSpread, startsInS = 0, memoryMb = 64 }: WebJob,
 ): Promise<void> {
   const nodeLimit = `constraint {
@@ -30,8 +35,7 @@ export async function runWebJob(
   }`;
   const serve = "cd local && touch healthy && exec /usr/bin/python3 -m http.server $NOMAD_PORT_http 2> /dev/null";
   const job = `job "${name}" {
-    ${await lab.run(`hypercore policy render ${policy}${hasSpread ? "" : " --no-spread"}`)}
-    ${FOLLOW_ANYWHERE}
+    ${blocks}
     group "${name}" {
       count          = ${count}
       shutdown_delay = "10s"
