@@ -518,6 +518,13 @@ export const LONG_SUITES = [
     tests: long("local-zones", "try-job"),
   },
   {
+    name: "web-ui",
+    purpose: "Watches a restart, a frozen sidecar and a dead node in the web UI, on a desktop and on a phone.",
+    needs: [],
+    minutes: 12,
+    tests: long("web-ui"),
+  },
+  {
     name: "doctor",
     purpose:
       "Tests `hypercore doctor` on agents without sidecars: 20 members, Consul 1.7.3, plain and encrypted gossip, " +

@@ -1,6 +1,6 @@
 // Bundles src/page/ and the project's code that it uses into app.js, for browsers. The page reads no signed bytes,
 // because the sidecar has verified them.
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { root } from "./children.mjs";
@@ -14,7 +14,7 @@ const nodeOnly = {
   },
 };
 
-const PURE_DIRECTORIES = ["src/base/", "src/beacon/"].map((directory) => join(root, directory));
+const isShared = (source) => source.startsWith(join(root, "src/")) && !source.startsWith(join(root, "src/page/"));
 
 /** The shared modules have no side effects. Unless told so, esbuild keeps the field tables of unused ones. */
 const pureSharedModules = {
@@ -22,8 +22,7 @@ const pureSharedModules = {
   setup({ onResolve }) {
     onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => {
       const source = join(resolveDir, path).replace(/\.js$/, ".ts");
-      const isPure = PURE_DIRECTORIES.some((directory) => source.startsWith(directory));
-      return isPure ? { path: source, sideEffects: false } : undefined;
+      return isShared(source) && existsSync(source) ? { path: source, sideEffects: false } : undefined;
     });
   },
 };
@@ -40,6 +39,7 @@ export async function buildPage(directory) {
     format: "esm",
     platform: "browser",
     target: ["chrome110", "firefox110", "safari16"],
+    charset: "utf8",
     legalComments: "eof",
     plugins: [nodeOnly, pureSharedModules],
     metafile: true,

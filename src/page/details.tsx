@@ -1,5 +1,5 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
-import { useLayoutEffect, useRef } from "preact/hooks";
+import { useLayoutEffect } from "preact/hooks";
 import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../base/text/figure-text.js";
 import { formatUtcTime, formatSinceUtc } from "../base/text/time-text.js";
@@ -7,6 +7,7 @@ import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-v
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
 import { presentFaultText } from "../cli/faults/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
+import { closeItem, ItemLink, view } from "./address/router.js";
 import {
   chartScaleOf,
   LinkChart,
@@ -15,20 +16,11 @@ import {
   scaleText,
   shortHistoryRange,
   useLinkHistories,
-} from "./days.js";
+} from "./charts/days.js";
+import { clusterStatus, Outdated } from "./outdated.js";
 import { DefinitionList } from "./tabs/faults.js";
 import { nomadStateOf } from "./tabs/nomad.js";
-import {
-  openDetails,
-  detailsTarget,
-  closeDetails,
-  cluster,
-  linkBetween,
-  nodeNameByIndex,
-  nowMs,
-  issueBetween,
-  silencedIssueBetween,
-} from "./state.js";
+import { cluster, linkBetween, nodeNameByIndex, nowMs, issueBetween, silencedIssueBetween } from "./state.js";
 import { hostStateText, isOneWay, linkValue, valueText } from "./words.js";
 
 const LINK_STATE_TEXTS: Readonly<Record<PageLink["state"], string>> = {
@@ -46,26 +38,37 @@ const EVIDENCE_TEXTS = {
 } as const satisfies Readonly<Record<NonNullable<PageNode["evidence"]>[number]["kind"], string>>;
 
 export function Details() {
-  const section = useRef<HTMLElement>(null);
-  const what = detailsTarget.value;
+  const { item } = view.value;
+  const isOpen = item?.type === "node" || item?.type === "link";
   // A layout effect installs the handler before the user can press a key.
   useLayoutEffect(() => {
-    if (what === undefined) return undefined;
-    section.current?.querySelector("h2")?.focus();
+    if (!isOpen) return undefined;
     // The handler is on the document, because an element that is rendered again can lose the focus.
     const onKeyDown = ({ key, defaultPrevented }: KeyboardEvent): void => {
-      if (key === "Escape" && !defaultPrevented) closeDetails();
+      if (key === "Escape" && !defaultPrevented) closeItem();
     };
     document.addEventListener("keydown", onKeyDown);
     return () => document.removeEventListener("keydown", onKeyDown);
-  }, [what]);
-  if (what === undefined) return null;
+  }, [isOpen]);
+  if (!isOpen) return null;
+  const names = item.type === "node" ? [item.name] : [item.from, item.to];
+  const unknown = names.find((name) => !cluster.value?.nodes.some((node) => node.name === name));
   return (
-    <section ref={section} class="details" aria-labelledby="details">
-      <button class="close" onClick={closeDetails} aria-label="Close">
+    <section class="details" aria-labelledby="details">
+      <button class="close" onClick={closeItem} aria-label="Close">
         ×
       </button>
-      {"node" in what ? <HostDetails name={what.node} /> : <LinkDetails {...what} />}
+      <h2 id="details" tabIndex={-1}>
+        {names.join(" ↔ ")}
+      </h2>
+      <Outdated what="the cluster" status={clusterStatus.value} />
+      {unknown !== undefined ? (
+        <p>The cluster has no node {unknown}. It may have left.</p>
+      ) : item.type === "node" ? (
+        <HostDetails name={item.name} />
+      ) : (
+        <LinkDetails from={item.from} to={item.to} />
+      )}
     </section>
   );
 }
@@ -75,7 +78,8 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const isBack = link !== undefined && nodeNameByIndex(link.a) !== from;
   const bad = issueBetween(from, to);
   const issue = bad ?? silencedIssueBetween(from, to);
-  const moments = useLinkHistories([{ from, to }])({ from, to });
+  const { historyOf, status } = useLinkHistories([{ from, to }]);
+  const moments = historyOf({ from, to });
   const { atMs = 0 } = cluster.value ?? {};
   const zoom =
     issue?.sinceMs === undefined
@@ -100,9 +104,6 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   };
   return (
     <>
-      <h2 id="details" tabIndex={-1}>
-        {from} ↔ {to}
-      </h2>
       {issue !== undefined && (
         <p class={bad === undefined ? "quiet" : "bad"}>
           {issue.oneWayLossRatio !== undefined && `${linkNameText(issue)}: `}
@@ -110,10 +111,13 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
           {bad === undefined && ", silenced"}
         </p>
       )}
-      <LinkChart {...chart} scale={scale} />
-      <p class="unit">
-        {recentRangeText(zoom)}, {scaleText(scale)}
-      </p>
+      <div>
+        <Outdated what="the chart" status={status} />
+        <LinkChart {...chart} scale={scale} />
+        <p class="unit">
+          {recentRangeText(zoom)}, {scaleText(scale)}
+        </p>
+      </div>
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>
       ) : (
@@ -143,19 +147,11 @@ function HostDetails({ name }: { name: string }) {
   const { nodes = [], links = [], verdict } = cluster.value ?? {};
   const index = nodes.findIndex((one) => one.name === name);
   const node = nodes[index];
-  if (node === undefined || verdict === undefined)
-    return (
-      <h2 id="details" tabIndex={-1}>
-        {name} is gone
-      </h2>
-    );
+  if (node === undefined || verdict === undefined) return null;
   const silences = verdict.faults.filter(({ silence, finding }) => silence && finding.nodes.includes(name));
   const peers = links.filter(({ a, b }) => a === index || b === index);
   return (
     <>
-      <h2 id="details" tabIndex={-1}>
-        {name}
-      </h2>
       <DefinitionList
         all={[
           ["State", hostStateText(node, verdict)[0]],
@@ -175,7 +171,7 @@ function HostDetails({ name }: { name: string }) {
           ],
           ["Address", `${node.address}, ${node.datacenter}${node.zone === undefined ? "" : `, zone ${node.zone}`}`],
           ["Public key", node.publicKey === undefined ? undefined : <code>{node.publicKey}</code>],
-          ["Signed", node.ageMs === undefined ? undefined : `${formatDuration(node.ageMs)} ago`],
+          ["Signed", node.signedAtMs && `${formatDuration(nowMs.value - node.signedAtMs)} ago`],
           [
             "Reputation",
             node.reputation === undefined
@@ -198,7 +194,7 @@ function HostDetails({ name }: { name: string }) {
           const bad = issueBetween(name, other);
           return (
             <li key={other}>
-              <button onClick={() => openDetails({ from: name, to: other })}>{other}</button>
+              <ItemLink item={{ type: "link", from: name, to: other }}>{other}</ItemLink>
               <span class={bad === undefined ? "" : "bad"}>
                 {bad === undefined
                   ? link.isUnanswered

@@ -5,9 +5,11 @@
 import { useEffect } from "preact/hooks";
 import { formatUtcTime } from "../base/text/time-text.js";
 import { formatDuration } from "../cli/terminal/format-values.js";
-import { displayedStatusLineOf, type StatusLine } from "../cli/faults/status-line.js";
+import { displayedStatusLineOf, STARTING, type StatusLine } from "../cli/faults/status-line.js";
 import type { PageState } from "../sidecar/view/live-state.js";
-import { stateAgeMs, cluster, isStale, isViewer, nowMs, shortName } from "./state.js";
+import { NO_ANSWER } from "./requests.js";
+import { stateAgeMs, cluster, isStale, isStarting, isViewer, nowMs, shortName } from "./state.js";
+import { Sentence } from "./words.js";
 
 type StatusIcon = "good" | "wait" | "over" | "degraded" | "bad" | "lost";
 
@@ -43,14 +45,27 @@ function viewerOutageLine({ silent, atMs }: PageState): Pick<StatusLine, "suspec
 function headerContent(): Omit<StatusLine, "look"> & { mark: StatusIcon; isBand: boolean; title: string } {
   const state = cluster.value;
   const isLost = isStale.value;
+  const oldState = state ? `Everything below shows the state at ${formatUtcTime(state.atMs, state.atMs)} UTC.` : "";
+  if (isStarting.value) {
+    const { text: suspect, proof } = STARTING;
+    return {
+      suspect,
+      proof: `${proof} ${oldState}`,
+      advice: "",
+      basis: "",
+      mark: "wait",
+      isBand: false,
+      title: suspect,
+    };
+  }
   if (state === undefined) {
-    const suspect = isLost ? "The server of this page does not answer." : "Reading the cluster …";
+    const suspect = isLost ? NO_ANSWER : "Reading the cluster …";
     return { suspect, proof: "", advice: "", basis: "", mark: isLost ? "lost" : "wait", isBand: false, title: suspect };
   }
   if (isLost)
     return {
       suspect: `This page has not been updated for ${formatDuration(stateAgeMs.value)}.`,
-      proof: `Everything below shows the state at ${formatUtcTime(state.atMs, state.atMs)} UTC.`,
+      proof: oldState,
       advice: isViewer.value ? "Is `hypercore ui` still running?" : `Is the sidecar on ${state.self} running?`,
       basis: "",
       mark: "lost",
@@ -117,9 +132,15 @@ export function StatusHeader() {
             <span class={`who${suspect.length > LONG_SUSPECT_CHARS ? " long" : ""}`}>
               {withUnbreakableSpans(suspect)}
             </span>{" "}
-            <span class={`proof${isLong ? " long" : ""}`}>{withUnbreakableSpans(proof)}</span>
+            <span class={`proof${isLong ? " long" : ""}`}>
+              <Sentence text={proof} plain={withUnbreakableSpans} />
+            </span>
           </h1>
-          {advice !== "" && <p>{withUnbreakableSpans(advice.replaceAll("`", ""))}</p>}
+          {advice !== "" && (
+            <p>
+              <Sentence text={advice} plain={withUnbreakableSpans} />
+            </p>
+          )}
           {basis !== "" && <p class="basis">{withUnbreakableSpans(basis)}</p>}
         </div>
         {cluster.value !== undefined && (

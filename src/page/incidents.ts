@@ -1,24 +1,36 @@
-/** Holds the faults with the stored incidents, and the one that the user or the page's address has selected. */
+/** Holds the faults with the stored incidents, and the one that the page's address selects. */
 import { computed, effect, signal } from "@preact/signals";
 import { isSettled } from "../beacon/incidents/incident.js";
 import { type ListedFault, listFaults } from "../cli/faults/fault-list.js";
 import type { IncidentListing } from "../features/incidents/listing.js";
-import { activeTab, cluster, detailsTarget, fetchJson, poll, RECENT_FAULT_MS } from "./state.js";
+import type { Item } from "./address/address.js";
+import { correctView, view } from "./address/router.js";
+import { fetchJson, type ReadStatus, Resource } from "./requests.js";
+import { cluster, RECENT_FAULT_MS } from "./state.js";
+
+/** If Consul fails, the server responds with what it read last, and with the problem. */
+export type ServedListing = IncidentListing & { problem?: string };
 
 /** Only the last day is polled often, because older incidents never change. */
-const DAY_POLL_INTERVAL_MS = 5_000;
+export const DAY_POLL_INTERVAL_MS = 5_000;
 const MONTH_POLL_INTERVAL_MS = 600_000;
-const NO_LISTING: IncidentListing = { incidents: [], isStored: false };
-export const lastDay = signal<(IncidentListing & { problem?: string }) | undefined>(undefined);
-export const lastMonth = signal<IncidentListing | undefined>(undefined);
+const NO_LISTING: ServedListing = { incidents: [], isStored: false };
+export const lastDay = new Resource(NO_LISTING);
+const lastMonth = new Resource(NO_LISTING);
 
-export const faults = computed(() => {
-  if (cluster.value === undefined) return [];
-  const { verdict, atMs } = cluster.value;
-  const old = lastMonth.value?.incidents.filter((incident) => isSettled(incident, atMs)) ?? [];
-  const byId = new Map([...old, ...(lastDay.value?.incidents ?? [])].map((incident) => [incident.id, incident]));
-  return listFaults(verdict, [...byId.values()]);
+export const incidentsStatus = computed((): ReadStatus => {
+  const failed = [lastDay, lastMonth].map(({ status }) => status.value).find(({ problem }) => problem !== undefined);
+  return failed ?? { problem: lastDay.data.value?.problem };
 });
+
+export const incidents = computed(() => {
+  const { atMs = 0 } = cluster.value ?? {};
+  const old = lastMonth.data.value?.incidents.filter((incident) => isSettled(incident, atMs)) ?? [];
+  const all = [...old, ...(lastDay.data.value?.incidents ?? [])];
+  return [...new Map(all.map((incident) => [incident.id, incident])).values()];
+});
+
+export const faults = computed(() => (cluster.value ? listFaults(cluster.value.verdict, incidents.value) : []));
 
 /** With `fault`, the charts follow the worst fault, and show the day while there is none. */
 export const chartPeriod = signal<"fault" | "day" | "hour">("fault");
@@ -32,51 +44,45 @@ export const leadingFault = computed(() => {
   );
 });
 
-/** The selection is an incident's ID, or a fault that has none. */
-export const selection = signal<string | ListedFault | undefined>(undefined);
-
-export const selectedFault = computed((): ListedFault | undefined => {
-  const chosen = selection.value;
-  if (typeof chosen === "object") return faults.value.find((fault) => isSameFault(fault, chosen)) ?? chosen;
-  return faults.value.find(({ id }) => id === chosen);
+/** The address names this fault or incident, which need not exist. */
+export const selection = computed(() => {
+  const { item } = view.value;
+  return item?.type === "incident" || item?.type === "fault" ? item : undefined;
 });
 
-/** A fault stays selected when it ends or gets its ID. */
-function isSameFault(a: ListedFault, b: ListedFault): boolean {
-  const overlap = Math.max(a.sinceMs ?? 0, b.sinceMs ?? 0) <= Math.min(a.untilMs ?? Infinity, b.untilMs ?? Infinity);
-  return overlap && a.kind === b.kind && a.scope === b.scope && a.nodes.toSorted().join() === b.nodes.toSorted().join();
+/** The start of a fault can still change by this much, while more of its links report it. */
+const START_TOLERANCE_MS = 300_000;
+
+export const selectedFault = computed((): ListedFault | undefined => {
+  const item = selection.value;
+  if (item?.type !== "fault") return faults.value.find(({ id }) => id === item?.id);
+  const distanceMs = ({ sinceMs }: ListedFault): number => Math.abs((sinceMs ?? item.sinceMs) - item.sinceMs);
+  return faults.value
+    .filter((fault) => fault.kind === item.kind && firstNodesOf(fault).join() === item.nodes.join())
+    .filter(
+      ({ sinceMs, untilMs }) =>
+        (sinceMs ?? 0) - START_TOLERANCE_MS <= item.sinceMs && item.sinceMs <= (untilMs ?? Infinity),
+    )
+    .sort((a, b) => distanceMs(a) - distanceMs(b))[0];
+});
+
+export function itemOf(fault: ListedFault): Item {
+  const { id, kind, sinceMs } = fault;
+  if (id !== null) return { type: "incident", id };
+  return { type: "fault", kind, sinceMs: Math.round(sinceMs ?? cluster.peek()?.atMs ?? 0), nodes: firstNodesOf(fault) };
 }
 
-export const addressOf = (id: string): string => `#incident=${id}`;
-const idInAddress = (): string | undefined => /^#incident=(\w{1,32})$/.exec(location.hash)?.[1];
-
-export function select(chosen: string | ListedFault): void {
-  detailsTarget.value = undefined;
-  selection.value = chosen;
-  activeTab.value = "Faults";
-  // The charts can be hidden until the next render. Focusing them also scrolls them into view.
-  setTimeout(() => document.getElementById("days")?.focus());
+/** Two names tell faults apart, and keep the address of a zone's fault short. */
+function firstNodesOf({ nodes }: ListedFault): string[] {
+  return nodes.toSorted().slice(0, 2);
 }
 
-/** Polls the incidents, and keeps the selection and the page's address in step. */
+/** Polls the incidents, and puts the selected fault's ID into the address once it has one. */
 export function followIncidents(): void {
-  poll("/incidents", DAY_POLL_INTERVAL_MS, lastDay, NO_LISTING);
-  poll("/incidents?since=0", MONTH_POLL_INTERVAL_MS, lastMonth, NO_LISTING);
-  const readAddress = (): void => {
-    const id = idInAddress();
-    if (id === undefined) return void (selection.value = undefined);
-    select(id);
-    // A message can name an incident that has since become a part of another one.
-    fetchJson<IncidentListing>(`/incidents?since=0&id=${id}`).then(
-      ({ incidents: [incident] }) =>
-        incident?.partOf !== undefined && selection.value === id && select(incident.partOf),
-      () => undefined,
-    );
-  };
-  addEventListener("hashchange", readAddress);
-  readAddress();
+  lastDay.poll(() => fetchJson("/incidents"), DAY_POLL_INTERVAL_MS);
+  lastMonth.poll(() => fetchJson("/incidents?since=0"), MONTH_POLL_INTERVAL_MS);
   effect(() => {
-    const id = typeof selection.value === "string" ? selection.value : (selectedFault.value?.id ?? undefined);
-    if (id !== idInAddress()) history.replaceState(null, "", id === undefined ? location.pathname : addressOf(id));
+    const id = selectedFault.value?.id;
+    if (id && selection.value?.type === "fault") correctView({ item: { type: "incident", id } });
   });
 }

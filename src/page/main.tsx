@@ -1,34 +1,46 @@
 /** The web page's entry point. It shows whether the network is at fault, then which host or link, then the rest. */
 import { render } from "preact";
-import { HistoryCharts } from "./days.js";
+import type { Tab } from "./address/address.js";
+import { followAddress, openTab, useScrollToAddress, view } from "./address/router.js";
+import { HistoryCharts } from "./charts/days.js";
 import { Details } from "./details.js";
 import { Faults } from "./tabs/faults.js";
 import { StatusHeader } from "./headline.js";
 import { faults, followIncidents } from "./incidents.js";
 import { Matrix } from "./map/matrix.js";
+import { clusterStatus, Outdated } from "./outdated.js";
 import { Nodes } from "./tabs/nodes.js";
 import { followNomad } from "./tabs/nomad.js";
-import { followPlacementAddress, Placement } from "./tabs/placement/placement.js";
-import { activeTab, cluster, subscribeToState } from "./state.js";
+import { Placement } from "./tabs/placement/placement.js";
+import { cluster, subscribeToState } from "./state.js";
 import { Traffic } from "./tabs/traffic.js";
 import { PolicyDryRun } from "./tabs/policy.js";
 import { workloadCount, Workloads } from "./tabs/work.js";
 
-const TABS = { Nodes, Faults, Workloads, Traffic, Placement, "Try a policy": PolicyDryRun } as const;
+const TABS = {
+  nodes: { label: "Nodes", Content: Nodes },
+  faults: { label: "Faults", Content: Faults },
+  workloads: { label: "Workloads", Content: Workloads },
+  traffic: { label: "Traffic", Content: Traffic },
+  placement: { label: "Placement", Content: Placement },
+  policy: { label: "Try a policy", Content: PolicyDryRun },
+} satisfies Record<Tab, unknown>;
 
 function Tabs() {
-  const names = Object.keys(TABS) as (keyof typeof TABS)[];
-  const Shown = TABS[activeTab.value];
-  const counts: Partial<Record<keyof typeof TABS, number>> = {
-    Nodes: cluster.value?.nodes.length ?? 0,
-    Faults: faults.value.length,
-    Workloads: workloadCount(),
+  const names = Object.keys(TABS) as Tab[];
+  const { tab } = view.value;
+  const { Content } = TABS[tab];
+  const counts: Partial<Record<Tab, number>> = {
+    nodes: cluster.value?.nodes.length ?? 0,
+    faults: faults.value.length,
+    workloads: workloadCount(),
   };
-  const onKeyDown = ({ key, currentTarget }: KeyboardEvent & { currentTarget: HTMLElement }): void => {
+  const onKeyDown = ({ key, altKey, currentTarget }: KeyboardEvent & { currentTarget: HTMLElement }): void => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[key];
-    if (step === undefined) return;
-    const next = (names.indexOf(activeTab.value) + step + names.length) % names.length;
-    activeTab.value = names[next] ?? "Nodes";
+    // With Alt, the arrows are the browser's Back and Forward.
+    if (step === undefined || altKey) return;
+    const next = (names.indexOf(tab) + step + names.length) % names.length;
+    openTab(names[next] ?? tab);
     (currentTarget.children[next] as HTMLElement).focus();
   };
   return (
@@ -37,21 +49,36 @@ function Tabs() {
         {names.map((name) => (
           <button
             key={name}
-            id={name.replaceAll(" ", "-")}
+            id={`tab-${name}`}
             role="tab"
-            aria-selected={activeTab.value === name}
+            aria-selected={tab === name}
             aria-controls="panel"
-            tabIndex={activeTab.value === name ? 0 : -1}
-            onClick={() => (activeTab.value = name)}
+            tabIndex={tab === name ? 0 : -1}
+            onClick={() => openTab(name)}
           >
-            {name} {counts[name] !== undefined && <span>{counts[name].toLocaleString("en")}</span>}
+            {TABS[name].label} {counts[name] !== undefined && <span>{counts[name].toLocaleString("en")}</span>}
           </button>
         ))}
       </div>
-      <div role="tabpanel" id="panel" aria-labelledby={activeTab.value.replaceAll(" ", "-")}>
-        <Shown />
+      <div role="tabpanel" id="panel" aria-labelledby={`tab-${tab}`}>
+        <Outdated what="the cluster" status={clusterStatus.value} />
+        <Content />
       </div>
     </section>
+  );
+}
+
+function Main() {
+  useScrollToAddress();
+  return (
+    <main>
+      <div class="columns">
+        <Matrix />
+        <HistoryCharts />
+        <Details />
+      </div>
+      <Tabs />
+    </main>
   );
 }
 
@@ -59,22 +86,13 @@ function Page() {
   return (
     <>
       <StatusHeader />
-      {cluster.value !== undefined && (
-        <main>
-          <div class="columns">
-            <Matrix />
-            <HistoryCharts />
-            <Details />
-          </div>
-          <Tabs />
-        </main>
-      )}
+      {cluster.value !== undefined && <Main />}
     </>
   );
 }
 
 subscribeToState();
+followAddress();
 followIncidents();
 followNomad();
-followPlacementAddress();
 render(<Page />, document.body);

@@ -1,8 +1,9 @@
-/** Holds the page's state as signals: the cluster as the sidecar streams it, and what the user has selected. */
-import { computed, type Signal, signal } from "@preact/signals";
+/** Holds the cluster as the sidecar streams it, and what the parts of the page derive from it. */
+import { batch, computed, signal } from "@preact/signals";
+import type { Finding } from "../beacon/diagnosis/findings.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
-import { type EndedFault, isBadFault, isInterruption } from "../beacon/diagnosis/summary/faults.js";
-import { sharedNamePrefix } from "./matrix-bands.js";
+import { type EndedFault, isBadFault } from "../beacon/diagnosis/summary/faults.js";
+import { sharedNamePrefix } from "./map/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
 export const cluster = signal<PageState | undefined>(undefined);
@@ -15,37 +16,20 @@ export const stateAgeMs = computed(() => Math.max(0, tickMs.value - stateReceive
 export const nowMs = computed(() => (cluster.value?.atMs ?? tickMs.value) + stateAgeMs.value);
 
 /** `hypercore ui` serves the page from a workstation, which is not a node. */
-export const isViewer = computed(() => cluster.value?.viewerSinceMs !== undefined);
+export const isViewer = computed(() => cluster.value?.isViewer === true);
+
+/** True while the sidecar has not read the cluster yet. `cluster` then keeps the state of the previous process. */
+export const isStarting = signal(false);
 
 const STALE_AFTER_MS = 10_000;
 const STALE_EXTRA_MS_PER_HOST = 30;
-/** The state is stale if none has arrived for several update intervals. Large clusters are updated less often. */
-export const isStale = computed(
-  () => stateAgeMs.value > STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0),
-);
+/** This is the time of several updates. Large clusters are updated less often. */
+const staleAfterMs = computed(() => STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0));
+export const isStale = computed(() => isStarting.value || stateAgeMs.value > staleAfterMs.value);
 
 export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
 export type LinkMetric = (typeof LINK_METRICS)[number];
 export const selectedMetric = signal<LinkMetric>("latency");
-
-/** The details panel shows this host or link. */
-export type DetailsTarget = { node: string } | { from: string; to: string };
-export const detailsTarget = signal<DetailsTarget | undefined>(undefined);
-let detailsOpener: Element | null = null;
-
-export function openDetails(what: DetailsTarget): void {
-  if (detailsTarget.value === undefined) detailsOpener = document.activeElement;
-  detailsTarget.value = what;
-}
-
-/** Closes the details panel and returns the focus to the element that opened it. */
-export function closeDetails(): void {
-  detailsTarget.value = undefined;
-  // The focus is set later, because the element that opened the panel can be hidden until the next render.
-  setTimeout(() => detailsOpener instanceof HTMLElement && detailsOpener.focus());
-}
-
-export const activeTab = signal<"Nodes" | "Faults" | "Workloads" | "Traffic" | "Placement" | "Try a policy">("Nodes");
 
 /** The matrix still marks a fault for this long after it has ended. */
 export const RECENT_FAULT_MS = 300_000;
@@ -129,34 +113,20 @@ export function pairKey(a: string, b: string): string {
 export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
-export interface FaultPeriod extends Pick<EndedFault, "sinceMs" | "untilMs"> {
-  level: LinkIssue["level"] | "silenced";
-  /** False if the link only lies within the fault's scope, and might not have existed at that time. */
-  isCertain: boolean;
-}
-
-/** Returns the periods of the last day in which the link had a fault, including a current one. */
-export function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
-  const { verdict, atMs = 0 } = cluster.value ?? {};
-  const issue = issueBetween(from, to);
-  const { sinceMs } = issue ?? silencedIssueBetween(from, to) ?? {};
-  const level: FaultPeriod["level"] = issue?.level ?? "silenced";
-  return [
-    ...(verdict?.ended ?? [])
-      .filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past))
-      .map((past) => ({ ...past, level: past.finding.level, isCertain: isOnLink(past.finding.worst, from, to) })),
-    ...(sinceMs === undefined ? [] : [{ level, sinceMs, untilMs: atMs, isCertain: true }]),
-  ];
-}
-
 /** Returns true if the link was within the fault's scope. */
 export function faultAffectsLink({ finding }: EndedFault, from: string, to: string): boolean {
-  if (finding.scope === "link") return isOnLink(finding.worst, from, to);
-  const groups = finding.sides ?? [finding];
-  return finding.scope === "cluster" || groups.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
+  return finding.scope === "link" ? isOnLink(finding.worst, from, to) : isWithinScope(finding, from, to);
 }
 
-function isOnLink({ from, to }: LinkIssue, a: string, b: string): boolean {
+type FaultScope = Pick<Finding, "scope" | "nodes"> & { sides?: readonly Pick<Finding, "nodes">[] | null | undefined };
+
+export function isWithinScope(fault: FaultScope, from: string, to: string): boolean {
+  if (fault.scope === "link") return fault.nodes.includes(from) && fault.nodes.includes(to);
+  const groups = fault.sides ?? [fault];
+  return fault.scope === "cluster" || groups.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
+}
+
+export function isOnLink({ from, to }: LinkIssue, a: string, b: string): boolean {
   return pairKey(from.name, to.name) === pairKey(a, b);
 }
 
@@ -180,43 +150,36 @@ export const verdictKey = computed(() => {
   ].join("\n");
 });
 
-/** Subscribes to the sidecar's stream of states. The browser reconnects by itself. */
+/** The first state can take this much longer than the others, because the sidecar must read the whole cluster. */
+const FIRST_STATE_MS = 10_000;
+
+/**
+ * Subscribes to the sidecar's stream of states. The browser reconnects a stream that has ended, but not one that hangs
+ * or that a proxy has refused, so a silent stream is opened again.
+ */
 export function subscribeToState(): void {
-  const source = new EventSource("/page/live");
-  source.onmessage = ({ data }) => {
-    cluster.value = JSON.parse(String(data)) as PageState;
-    stateReceivedAtMs.value = tickMs.value = Date.now();
+  let source: EventSource | undefined;
+  let heardAtMs = -Infinity;
+  const onMessage = ({ data }: MessageEvent): void => {
+    const state = JSON.parse(String(data)) as PageState;
+    batch(() => {
+      heardAtMs = tickMs.value = Date.now();
+      const isEmpty = state.verdict.isStarting === true && state.silent.length === 0;
+      isStarting.value = isEmpty && !state.isViewer;
+      if (isEmpty) return;
+      cluster.value = state;
+      stateReceivedAtMs.value = heardAtMs;
+    });
   };
-  setInterval(() => (tickMs.value = Date.now()), 1_000);
-}
-
-const RETRY_INTERVAL_MS = 10_000;
-/** A path is absent if its feature is off, which only a restart of the sidecar changes. */
-const ABSENT_PATH_INTERVAL_MS = 600_000;
-
-/** Keeps `target` up to date with the JSON at `path`, or with `absent` if the sidecar does not have that path. */
-export function poll<T>(path: string, intervalMs: number, target: Signal<T>, absent: T): void {
-  let lastText: string | undefined;
-  const read = async (): Promise<number> => {
-    const response = await fetch(path);
-    if (!response.ok && response.status !== 404) return RETRY_INTERVAL_MS;
-    // An unchanged response renders nothing again.
-    const text = await response.text();
-    if (text !== lastText) target.value = response.ok ? (JSON.parse(text) as T) : absent;
-    lastText = text;
-    return response.ok ? intervalMs : ABSENT_PATH_INTERVAL_MS;
+  const tick = (): void => {
+    tickMs.value = Date.now();
+    if (tickMs.value - heardAtMs < staleAfterMs.value + FIRST_STATE_MS) return;
+    heardAtMs = tickMs.value;
+    isStarting.value = false;
+    source?.close();
+    source = new EventSource("/page/live");
+    source.onmessage = onMessage;
   };
-  const next = (): void =>
-    void read()
-      .catch(() => RETRY_INTERVAL_MS)
-      .then((delayMs) => setTimeout(next, delayMs));
-  next();
-}
-
-/** Sends a GET, or a POST if there is a body. Rejects with the error message in the server's response. */
-export async function fetchJson<T>(path: string, body?: string): Promise<T> {
-  const response = await fetch(path, body === undefined ? {} : { method: "POST", body });
-  const json = (await response.json()) as T & { error?: string };
-  if (json.error !== undefined) throw new Error(json.error);
-  return json;
+  tick();
+  setInterval(tick, 1_000);
 }

@@ -9,7 +9,7 @@ import axe from "axe-core";
 import type { Browser, BrowserContext, BrowserContextOptions, CDPSession, Page } from "playwright-core";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
-import { launchBrowser } from "../harness/browser.js";
+import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../harness/browser.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -109,7 +109,7 @@ let browser: Browser;
 let desktop: BrowserContext;
 beforeAll(async () => {
   browser = await launchBrowser("--disable-gpu");
-  desktop = await browser.newContext({ viewport: { width: 1_280, height: 800 } });
+  desktop = await browser.newContext(DEVICES.desktop);
   await desktop.newPage(); // The window would close with its last tab.
 }, 120_000);
 afterAll(() => browser?.close());
@@ -147,12 +147,12 @@ async function accessibilityViolations(page: Page): Promise<string[]> {
 const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; x: number; width: number }> =>
   page.locator(what).first().boundingBox() as never;
 
-test("web UI: the built files total less than 60 kB gzipped", () => {
+test("web UI: the built files total less than 64 kB gzipped", () => {
   const directory = join(builtProject(), "dist/page");
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => /\.\w+$/.test(name));
   const sizes = files.map((name) => gzipSync(readFileSync(join(directory, name))).length);
   expect(files).toEqual(expect.arrayContaining(["app.js", "style.css", "index.html"]));
-  expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(60_000);
+  expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(64_000);
 });
 
 for (const [name, [shown, says]] of Object.entries(STATES)) {
@@ -160,6 +160,7 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
     await withPage(shown, async (page) => {
       expect(await page.locator(".who").innerText()).toBe(says);
       expect(await page.title()).toBe(says);
+      await savePicture(page, name.replaceAll(/\W+/g, "-"));
       for (const colorScheme of ["light", "dark"] as const) {
         await page.emulateMedia({ colorScheme });
         expect(await accessibilityViolations(page)).toEqual([]);
@@ -187,21 +188,34 @@ test("web UI: lists a workload that is down with its reason, and the sidecars on
   });
 }, 120_000);
 
-test("web UI: fits the width of a phone, and opens a node's details by touch", async () => {
-  const [shown] = STATES["a bad host among 100 with long names"] ?? [{ hosts: 5 }];
+test("web UI: a phone shows 100 nodes with whole names, opens details by touch, and scrolls to a linked fault", async () => {
+  const finding = { ...lossOfNode3("", 0).finding, nodes: [longName(37)] };
+  const incidents = [lossOfNode3("0000aaaa", SINCE_MS, { finding })];
+  // The names share no prefix that the map could leave out.
+  const nameOf = (host: number): string => (host === 100 ? "backup-server" : longName(host));
   await withPage(
-    shown,
-    async (page) => {
+    { hosts: 100, nameOf, faultOf: ofHost(37, LOSSY), incidents },
+    async (page, { url }) => {
       for (const width of [320, 390]) {
-        await page.setViewportSize({ width, height: 800 });
-        expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(width);
+        await page.setViewportSize({ ...DEVICES.phone.viewport, width });
+        expect(await cutOffTexts(page)).toEqual([]);
       }
       expect(await accessibilityViolations(page)).toEqual([]);
       await page.getByRole("rowheader", { name: "worker-037" }).tap();
+      await page.getByRole("button", { name: "Open" }).scrollIntoViewIfNeeded();
+      await savePicture(page, "phone-100-map");
       await page.getByRole("button", { name: "Open" }).tap();
-      await page.getByRole("heading", { name: longName(37) }).waitFor();
+      expect(await isInSight(page.getByRole("heading", { name: longName(37), exact: true }))).toBe(true);
+      await savePicture(page, "phone-100-node");
+
+      await page.goto("about:blank");
+      await page.goto(`${url}#incident=0000aaaa`);
+      expect(await isInSight(page.getByRole("heading", { name: "Incident 0000aaaa" }))).toBe(true);
+      await page.locator(".days dd", { hasText: `Check ${longName(37)} first` }).waitFor();
+      expect(await cutOffTexts(page)).toEqual([]);
+      await savePicture(page, "phone-100-fault");
     },
-    { device: { viewport: { width: 390, height: 800 }, hasTouch: true, isMobile: true } },
+    { device: DEVICES.phone },
   );
 }, 120_000);
 
@@ -273,7 +287,7 @@ test("web UI: lists the day's faults, zooms the time axis to a clicked fault, an
     expect(await redShare()).toBeLessThan(0.02);
     await page.getByRole("tab", { name: "Faults 1" }).click();
     expect(await page.locator(".faults li").innerText()).toContain("41 ms (usually 0.5 ms)");
-    await page.getByRole("button", { name: "node-3 was slow for 8 min." }).click();
+    await page.getByRole("link", { name: "node-3 was slow for 8 min", exact: true }).click();
     await page.getByRole("heading", { name: `Around ${time(NIGHT.sinceMs)}` }).waitFor();
     expect((await axis())[0]).toBe(time(NIGHT.sinceMs - 300_000));
     expect(await redShare()).toBeCloseTo(8 / 18, 1);
@@ -376,7 +390,7 @@ test("web UI: each incident has an address, and a fault that lasts has its silen
     expect(await page.locator(".faults code").allInnerTexts()).toEqual([
       expect.stringMatching(/^hypercore silence add node-3 --kind loss /),
     ]);
-    await page.getByRole("link", { name: "node-3 loses packets." }).click();
+    await page.getByRole("link", { name: "node-3 loses packets", exact: true }).click();
     await page.getByRole("heading", { name: "Incident 0000aaaa" }).waitFor();
     expect(page.url()).toBe(`${url}#incident=0000aaaa`);
     await page.goto("about:blank");
@@ -387,8 +401,97 @@ test("web UI: each incident has an address, and a fault that lasts has its silen
     await page.goto(`${url}#incident=0000dddd`);
     await page.getByText("No incident has the ID 0000dddd.").waitFor();
     await page.getByText("all", { exact: true }).click();
-    await eventually(() => expect(page.url()).toBe(url));
+    await eventually(() => expect(page.url()).toBe(`${url}#faults`));
   });
+}, 120_000);
+
+test("web UI: a fault's address gets its ID, and follows it into another incident, without a step for Back", async () => {
+  const lossy = { hosts: 5, faultOf: ofHost(3, LOSSY) };
+  await withPage(lossy, async (page, { url, show }) => {
+    await page.getByRole("tab", { name: "Faults 1" }).click();
+    await page.getByRole("link", { name: "node-3 loses packets" }).click();
+    expect(page.url()).toBe(`${url}#fault=loss,${SINCE_MS},node-3`);
+    show({ ...lossy, incidents: [lossOfNode3("0000aaaa", SINCE_MS)] });
+    await page.reload();
+    await page.waitForURL(`${url}#incident=0000aaaa`);
+    const joined = [lossOfNode3("0000aaaa", SINCE_MS, { partOf: "0000bbbb" }), lossOfNode3("0000bbbb", SINCE_MS)];
+    show({ ...lossy, incidents: joined });
+    await page.waitForURL(`${url}#incident=0000bbbb`);
+    await page.goBack();
+    await page.getByRole("heading", { name: /^Around/ }).waitFor();
+    expect(page.url()).toBe(`${url}#faults`);
+  });
+}, 120_000);
+
+test("web UI: says so if an address names something that does not exist, and drops its unknown parts", async () => {
+  await withPage(
+    { hosts: 3, placement: { jobs: [], ranks: [1, 1, 1], statuses: [databaseOn(1, "a")] } },
+    async (page, { url }) => {
+      for (const [address, text] of [
+        ["#node=node-9", "The cluster has no node node-9."],
+        ["#link=node-1,%3Ci%3Ex", "The cluster has no node <i>x."],
+        ["#fault=loss,1000,node-2", "This fault is no longer listed."],
+        ["#policy=gone", "There is no policy gone."],
+        ["#placement=gone", "The policy gone does not rank the nodes."],
+      ] as const) {
+        await page.goto(`${url}${address}&token=secret`);
+        expect([address, await isInSight(page.getByText(text))]).toEqual([address, true]);
+        expect(page.url()).toBe(url + address);
+      }
+    },
+  );
+}, 120_000);
+
+test("web UI: a typed policy survives a change of tab and a reload", async () => {
+  await withPage({ hosts: 3 }, async (page) => {
+    const typed = page.getByRole("textbox", { name: "Policy" });
+    await page.getByRole("tab", { name: "Try a policy" }).click();
+    await page.getByLabel("Rank by").selectOption("Write your own");
+    await typed.fill('{"name": "mine"');
+    await page.getByRole("tab", { name: "Nodes" }).click();
+    await page.getByRole("tab", { name: "Try a policy" }).click();
+    expect(await typed.inputValue()).toBe('{"name": "mine"');
+    await page.reload();
+    expect(await typed.inputValue()).toBe('{"name": "mine"');
+  });
+}, 120_000);
+
+test("web UI: each tab says in plain words what it could not read or update", async () => {
+  await withPage({ hosts: 3, placement: { jobs: [], ranks: [1, 1, 1], statuses: [] } }, async (page) => {
+    const expectNote = async (tab: string, text: RegExp): Promise<void> => {
+      await page.getByRole("tab", { name: tab }).click();
+      await page.getByRole("tabpanel").locator(".note", { hasText: text }).waitFor();
+    };
+    await page.getByRole("tab", { name: "Placement" }).click();
+    await page.locator(".lead").waitFor();
+    await page.route(/\/(incidents|page\/(placement|bill|policies))/, (route) => route.abort("connectionrefused"));
+    await expectNote(
+      "Placement",
+      /^Not up to date\. The last update of the jobs was at \S+ UTC\. The server of this page/,
+    );
+    await savePicture(page, "old-placement");
+    await expectNote("Faults", /^Not up to date\. The last update of the incidents was at \S+ UTC\./);
+    await expectNote("Traffic", /^Could not read this month's traffic\. The server of this page does not answer\.$/);
+    await expectNote("Try a policy", /^Could not read the stored policies\./);
+    expect(await accessibilityViolations(page)).toEqual([]);
+  });
+}, 120_000);
+
+test("web UI: says that the sidecar is starting, and keeps the last state marked as old", async () => {
+  await withPage(
+    { hosts: 4 },
+    async (page, { show }) => {
+      show({ hosts: 0 });
+      await page.getByRole("heading", { name: /^The sidecar is still starting\..* shows the state at/ }).waitFor();
+      expect(await page.locator("[role=grid].old tbody tr").count()).toBe(4);
+      expect(await page.getByRole("tabpanel").innerText()).toMatch(/^Not up to date\./);
+      await savePicture(page, "starting");
+      show({ hosts: 4 });
+      await page.getByRole("heading", { name: /^All 6 links are good/ }).waitFor();
+      expect(await page.locator(".note").count()).toBe(0);
+    },
+    { speed: 10 },
+  );
 }, 120_000);
 
 test("web UI: shows a silenced fault in grey, and what the leader does in Nomad", async () => {

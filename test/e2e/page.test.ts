@@ -1,15 +1,14 @@
 /** Tests the web UI in Chromium on a real cluster. Set HYPERCORE_PICTURES to a directory to save screenshots there. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Browser, Page } from "playwright-core";
+import type { Browser, Locator, Page } from "playwright-core";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { launchBrowser } from "../harness/browser.js";
+import { cutOffTexts, DEVICES, isInSight, launchBrowser, press, savePicture } from "../harness/browser.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
-const pictures = process.env["HYPERCORE_PICTURES"];
 let cluster: LocalCluster;
 let browser: Browser;
 let page: Page;
@@ -21,7 +20,7 @@ const test = testUnless(missing("chromium"));
 beforeAll(async () => {
   cluster = await startTestCluster({ nomad: true, packetFaults: true });
   browser = await launchBrowser();
-  page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
+  page = await browser.newPage(DEVICES.desktop);
   page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
   page.on("pageerror", (error) => browserErrors.push(String(error)));
   page.on("request", (request) => hosts.add(new URL(request.url()).host));
@@ -33,8 +32,7 @@ afterAll(async () => {
 
 const node = (index: number): LocalNode => cluster.nodes[index] as LocalNode;
 const suspect = () => page.locator(".who").innerText();
-const picture = async (name: string): Promise<unknown> =>
-  pictures === undefined ? undefined : page.screenshot({ path: join(pictures, `${name}.png`) });
+const picture = (name: string) => savePicture(page, name);
 
 test("web UI: shows that all links are good, and loads nothing from other hosts", async () => {
   await page.goto(`http://${node(0).sidecar?.httpAddr ?? ""}/`);
@@ -64,6 +62,38 @@ test("web UI: opens a link's details by keyboard with the counts of both ends, a
   await page.keyboard.press("Escape");
   await details.waitFor({ state: "hidden" });
 });
+
+for (const device of ["desktop", "phone"] as const)
+  test(`web UI, ${device}: a link, a node, a tab and a policy have addresses, for Back, Forward and a reload`, async () => {
+    const visitor = device === "desktop" ? page : await browser.newPage(DEVICES[device]);
+    const url = `http://${node(0).sidecar?.httpAddr ?? ""}/`;
+    const heading = (name: string) => visitor.getByRole("heading", { name, exact: true });
+    const expectShown = async (address: string, part: Locator): Promise<void> => {
+      expect(await isInSight(part)).toBe(true);
+      expect(visitor.url()).toBe(url + address);
+    };
+    await visitor.goto(url);
+    await press(visitor.locator("[role=grid] tbody td").nth(2), device);
+    if (device === "phone") await visitor.getByRole("button", { name: "Open" }).tap();
+    await expectShown("#link=node-1,node-3", heading("node-1 ↔ node-3"));
+    await savePicture(visitor, `${device}-link`);
+    await press(visitor.getByRole("link", { name: "node-2", exact: true }), device);
+    await expectShown("#node=node-2", heading("node-2"));
+    await visitor.goBack();
+    await expectShown("#link=node-1,node-3", heading("node-1 ↔ node-3"));
+    await visitor.goForward();
+    await visitor.reload();
+    await expectShown("#node=node-2", heading("node-2"));
+    if (device === "phone") expect(await cutOffTexts(visitor)).toEqual([]);
+
+    await press(visitor.getByRole("button", { name: "Close" }), device);
+    await press(visitor.getByRole("tab", { name: "Try a policy" }), device);
+    await visitor.getByLabel("Rank by").selectOption("cost-optimized");
+    await visitor.reload();
+    await expectShown("#policy=cost-optimized", visitor.getByRole("region", { name: "Ranking" }));
+    await savePicture(visitor, `${device}-policy`);
+    await (device === "desktop" ? visitor.goto(url) : visitor.close());
+  });
 
 test("web UI: sorts and filters the table of nodes", async () => {
   const names = () => page.locator("[role=tabpanel] tbody tr td:first-child").allInnerTexts();
@@ -127,7 +157,9 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
       .getByRole("link", { name: /^node-3 / })
       .first()
       .click({ timeout: 60_000 });
-    await page.getByRole("heading", { name: /^Incident [\da-f]{8}$/ }).waitFor();
+    await page.getByRole("heading", { name: /^Incident [\da-f]{8}$/ }).waitFor({ timeout: 60_000 });
+    expect(page.url()).toMatch(/#incident=[\da-f]{8}$/);
+    expect(await page.locator(".days dl").innerText()).toMatch(/Advice\s.*node-3/);
     await page.getByRole("tab", { name: "Placement" }).click();
     await page.getByText(/^node-\d is the placement leader\./).waitFor();
     // The tab says this only if Nomad has listed the jobs.
@@ -145,6 +177,7 @@ test("web UI: keeps showing the nodes if Consul does not respond, and reports a 
   try {
     await eventually(async () => expect(await suspect()).toBe("Consul does not answer."), { timeoutMs: 60_000 });
     expect(await page.locator("[role=grid] tbody tr").count()).toBe(3);
+    expect(await page.getByRole("tabpanel").innerText()).toMatch(/^Not up to date\..* UTC\. Consul does not answer\./);
   } finally {
     node(0).consul.resume();
   }
@@ -152,6 +185,8 @@ test("web UI: keeps showing the nodes if Consul does not respond, and reports a 
   await eventually(async () => expect(await suspect()).toMatch(/^This page has not been updated for /), {
     timeoutMs: 30_000,
   });
+  expect(await page.getByRole("tabpanel").innerText()).toMatch(/^Not up to date\..* does not answer\./);
+  await picture("stopped");
 }, 120_000);
 
 test("web UI: fits the width of a phone in dark mode", async () => {

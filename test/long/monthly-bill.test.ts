@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { HOUR_MS, startOfMonth } from "../../src/base/text/time-text.js";
 import type { UsageDocument } from "../../src/cli/usage/usage.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
-import { launchBrowser } from "../harness/browser.js";
+import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../harness/browser.js";
 import { eventually, testRunFolder } from "../harness/cluster.js";
 import { type Host, Lab, whyNoLab } from "../harness/lab.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -197,18 +197,22 @@ test(
 );
 
 test(
-  "web UI: shows this month's jobs, the dearest first",
+  "web UI: shows this month's jobs, the dearest first, on a desktop and on a phone",
   async () => {
     const browser = await launchBrowser();
     try {
-      const page = await browser.newPage({ viewport: { width: 1_280, height: 800 } });
-      page.setDefaultTimeout(WAIT.timeoutMs);
-      await page.goto(`http://${await aws.space.forward(8_001, "127.0.0.1")}/`);
-      await page.getByRole("tab", { name: "Traffic" }).click();
-      await page.locator(".bill table").waitFor();
-      expect(await page.locator(".bill tbody").innerText()).toMatch(
-        /^video\s+\$0\.005[89].*api\s+\$0\.004[34].*\(remainder\)/s,
-      );
+      const url = `http://${await aws.space.forward(8_001, "127.0.0.1")}/#traffic`;
+      for (const device of ["desktop", "phone"] as const) {
+        const page = await browser.newPage(DEVICES[device]);
+        page.setDefaultTimeout(WAIT.timeoutMs);
+        await page.goto(url);
+        expect(await isInSight(page.locator(".bill table"))).toBe(true);
+        expect(await page.locator(".bill tbody").innerText()).toMatch(
+          /^video\s+\$0\.005[89].*api\s+\$0\.004[34].*\(remainder\)/s,
+        );
+        expect(await cutOffTexts(page)).toEqual([]);
+        await savePicture(page, `${device}-traffic`);
+      }
     } finally {
       await browser.close();
     }

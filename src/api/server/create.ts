@@ -15,7 +15,7 @@ import { formatHostPort } from "../guard/bind-address.js";
 import { CallerGuard } from "../guard/caller.js";
 import { ownDnsNames } from "../guard/host-guard.js";
 import type { TlsFiles } from "../guard/tls-files.js";
-import type { ReadyStatus } from "./cluster-reader.js";
+import type { ClusterReader, ReadyStatus } from "./cluster-reader.js";
 import { beaconAttestEvent } from "./event-calls.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcApi } from "./grpc-server.js";
@@ -62,7 +62,7 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
     tls: settings.tls?.grpc === true ? tls : undefined,
     guard,
     logger,
-    reader: view,
+    reader: readerOf(view),
     probes,
     events: [beaconAttestEvent(attestor)],
     calls,
@@ -70,7 +70,7 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
   });
   const status = () => ({ ...readyStatus(self, agents), ...featureStatus() });
   const readiness = { status, hasJoined: () => (settings.isController ? status().ready : self.hasPublished) };
-  const shared = { insecureBind, guard, logger, reader: view, readiness, registry: metrics.registry };
+  const shared = { insecureBind, guard, logger, reader: readerOf(view), readiness, registry: metrics.registry };
   const health = settings.healthBind && new HttpApi({ kind: "health", bind: settings.healthBind, ...shared });
   const http = new HttpApi({
     ...shared,
@@ -126,7 +126,7 @@ export function pageServer(onOpen: (url: string) => void): ServerFactory {
       insecureBind: false,
       guard: createGuard(context),
       logger,
-      reader: view,
+      reader: readerOf(view),
       readiness: { status: () => readyStatus(self, agents) },
       registry: metrics.registry,
       calls,
@@ -140,6 +140,15 @@ export function pageServer(onOpen: (url: string) => void): ServerFactory {
       close: () => http.close(0),
       loops: {},
     };
+  };
+}
+
+function readerOf(view: ClusterView): ClusterReader {
+  return {
+    list: () => view.listIfStarted(),
+    outages: () => view.outages(),
+    warnings: () => view.warnings(),
+    cache: view.cache,
   };
 }
 

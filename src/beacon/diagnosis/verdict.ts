@@ -2,7 +2,7 @@
  * Sums up the diagnosis and the history as the state of the cluster. The web page, `top`, the status line above the
  * CLI's tables and the alerts all show this result. Pure.
  */
-import type { DependencyOutage } from "../trust/node-view.js";
+import type { DependencyOutage, NodeView } from "../trust/node-view.js";
 import { hasEnoughProbesToJudge, msUntilEnoughProbes } from "../quality/peer-measurements.js";
 import type { LinkView } from "../quality/links.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
@@ -95,6 +95,8 @@ export interface ClusterHealth
    * The placed workloads that should run and do not. They make the level bad, but `state` describes only the network.
    */
   downWorkloads?: DownWorkloadReport;
+  /** The list of nodes is empty, as that of a sidecar is until it has read the cluster. */
+  isStarting?: true;
   /** No node of this cluster has a sidecar, not even one that is unresponsive or not trusted. */
   hasNoSidecar?: true;
   /** The reader's Consul token may not read the records that contain the links. */
@@ -259,11 +261,14 @@ function remarksOf({ present, bad }: Diagnosis, { nodes, nowMs }: ClusterHealthI
   );
   const ends = new Set(bad.flatMap(endsOf));
   const justStarted = views.filter((view) => ends.has(view.name) && hasJustStarted(view, nowMs));
+  const isStarting = nodes.length === 0;
+  const hasSidecar = nodes.some(({ trust }) => trust !== "no-sidecar" && trust !== "federated");
   return omitUndefined({
     slowPorts: slowPorts.length > 0 ? slowPorts : undefined,
     justStarted: justStarted.length > 0 ? justStarted.map(({ name }) => name) : undefined,
     stuckSender: views.find(({ state }) => state?.record.hasOverdueMessage)?.name,
-    hasNoSidecar: nodes.every(({ trust }) => trust === "no-sidecar" || trust === "federated") || undefined,
+    isStarting: isStarting || undefined,
+    hasNoSidecar: (!isStarting && !hasSidecar) || undefined,
     isRaftWatched: views.some(({ state }) => state?.record.watchesRaft) || undefined,
   });
 }
@@ -330,11 +335,8 @@ function countUnmeasuredLinks({
     (link) => !settled.has(link) && (hasEnoughProbesToJudge(link) || isNew(link.a) || isNew(link.b)),
   );
   const unlinked = hosts.filter((name) => counts.get(name)?.settled === 0 && counts.get(name)?.new === 0);
-  const unlinkedCount = unlinked.length;
-  // In a small cluster, each unlinked node will get a link to every other node. Each pair counts once.
-  const expectedLinks = isSmall
-    ? unlinkedCount * (hosts.length - unlinkedCount) + (unlinkedCount * (unlinkedCount - 1)) / 2
-    : unlinkedCount * LINKS_PER_NODE;
+  const isJoining = (name: string): boolean => unlinked.includes(name) || isFirstState(present.get(name));
+  const expectedLinks = isSmall ? countMissingLinks(hosts, links, isJoining) : unlinked.length * LINKS_PER_NODE;
   const readyInMs = unsettled.reduce((longest, link) => Math.max(longest, msUntilEnoughProbes(link)), 0);
   // An estimated waiting time of a minute or more is dropped, because it comes from too few probes to show their rate.
   const isKnown = expectedLinks === 0 && readyInMs > 0 && readyInMs < 60_000;
@@ -347,4 +349,22 @@ function countUnmeasuredLinks({
     unlinked,
     ...(isKnown ? { readyInMs } : {}),
   };
+}
+
+/** A sidecar has found all its peers within this time of its first probe. */
+const FINDING_PEERS_MS = 30_000;
+
+/** Returns true if the node signed its state so soon after its sidecar's start that links can be missing in it. */
+function isFirstState(view: NodeView | undefined): boolean {
+  if (view?.state === undefined) return false;
+  const { links = [], issuedAtMs } = view.state.record;
+  return links.every(({ sent, startMs }) => sent === 0 || issuedAtMs - startMs < FINDING_PEERS_MS);
+}
+
+/** In a small cluster, a node that is joining will get a link to every other node. */
+function countMissingLinks(hosts: readonly string[], links: readonly LinkView[], isJoining: (name: string) => boolean) {
+  const isLinked = (pair: readonly string[]) =>
+    links.some(({ a, b }) => pair.includes(a.name) && pair.includes(b.name));
+  const pairs = hosts.flatMap((a, i) => hosts.slice(i + 1).map((b) => [a, b]));
+  return pairs.filter((pair) => pair.some(isJoining) && !isLinked(pair)).length;
 }

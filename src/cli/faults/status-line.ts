@@ -181,6 +181,8 @@ function curesOf(problems: readonly Problem[]): Cure[] {
   });
 }
 
+export const STARTING = { text: "The sidecar is still starting.", proof: "It has not read the cluster yet." };
+
 function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   const { state, measured, hosts, silenced, silencedLinks, ended, tested, aside } = verdict;
   const last = ended.find(isBadFault);
@@ -190,6 +192,7 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
       proof: ["The Consul token is not allowed to read the measurements."],
       advice: [],
     };
+  if (verdict.isStarting) return { text: STARTING.text, proof: [STARTING.proof], advice: ["Wait a few seconds."] };
   if (verdict.hasNoSidecar)
     return {
       text: "The cluster has no sidecars.",

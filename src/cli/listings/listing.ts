@@ -118,6 +118,8 @@ export class Listing<D extends object> {
     const { nodes, verdict, overview } = result;
     const options = { ...stdoutTableOptions(), verdict, states: overview?.statesOf(nodes) };
     const header = readFailure === undefined ? headerLines(result, options) : readFailureLines(readFailure, options);
+    // An empty table would say that the cluster has no links or faults.
+    if (verdict.isStarting) return header.join("\n");
     return [...header, renderers.text(nodes, options, source.cache)].join("\n");
   }
 
@@ -139,7 +141,9 @@ export function failsOn(level: FaultLevel | undefined, verdict: Pick<ClusterHeal
 /** Returns why a listing fails under --fail-on. Without any sidecar, a fault would go unnoticed. */
 export function failOnReasons(level: FaultLevel | undefined, verdict: ClusterHealth): string[] {
   if (failsOn(level, verdict)) return [`the cluster is ${verdict.level}`];
-  return level !== undefined && verdict.hasNoSidecar ? ["no sidecar is in the cluster"] : [];
+  if (level === undefined) return [];
+  if (verdict.isStarting) return ["the sidecar is still starting"];
+  return verdict.hasNoSidecar ? ["no sidecar is in the cluster"] : [];
 }
 
 function failOnReasonsOf(level: FaultLevel | undefined, { verdict, overview }: ClusterReadResult): string[] {

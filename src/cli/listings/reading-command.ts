@@ -92,12 +92,13 @@ export abstract class ReadingCommand extends PlainCommand {
 
   #print(listing: Listing<object>, result: ClusterReadResult): void {
     const { nodes, verdict, overview } = result;
+    const isUrgent = verdict.isStarting === true || failsOn("degraded", verdict);
     // The verdict goes to stderr, because a program may be parsing stdout.
-    if (overview === undefined && !process.stdout.isTTY && (process.stderr.isTTY || failsOn("degraded", verdict)))
+    if (overview === undefined && !process.stdout.isTTY && (process.stderr.isTTY || isUrgent))
       this.logToStderr(verdictText(verdict, Date.now()));
     this.log(listing.text(result));
     for (const line of warningsOf(result)) this.logToStderr(line);
-    if (nodes.length === 0) this.logToStderr("No nodes to show.");
+    if (nodes.length === 0 && !verdict.isStarting) this.logToStderr("No nodes to show.");
   }
 }
 

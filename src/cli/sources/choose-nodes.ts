@@ -4,6 +4,7 @@
  * isolated node would otherwise look best. `FIELD=unknown` finds such nodes. Sorting puts the best value first and
  * unknown values last, and breaks ties by name.
  */
+import { STARTING } from "../faults/status-line.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { TRUST_STATES } from "../../beacon/trust/trust-state.js";
 import { parseDuration } from "../../runtime/settings/setting-values.js";
@@ -61,7 +62,7 @@ export function selectNodes(nodes: readonly NodeView[], wanted: readonly string[
 }
 
 function suggestionText(nodes: readonly NodeView[], wanted: string): string {
-  if (nodes.length === 0) return "The cluster has no nodes.";
+  if (nodes.length === 0) return STARTING.text;
   const nearest = nodes
     .map((view) => ({ view, shared: commonPrefixLength(view.name, wanted) }))
     .sort((a, b) => b.shared - a.shared || (a.view.name < b.view.name ? -1 : 1))

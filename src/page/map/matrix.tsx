@@ -7,10 +7,10 @@ import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { endsOf } from "../../beacon/diagnosis/link-issue.js";
 import { formatMbit } from "../../cli/terminal/format-values.js";
-import { type MatrixBand, buildMatrixBands } from "../matrix-bands.js";
+import { openItem } from "../address/router.js";
+import { type MatrixBand, buildMatrixBands } from "./matrix-bands.js";
 import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
 import {
-  openDetails,
   cluster,
   isStale,
   recentlyEndedFaults,
@@ -84,9 +84,12 @@ function openCell([row, column]: readonly [number, number]): void {
   if (from.isGroup || to.isGroup) {
     drillDownStack.value = [...drillDownStack.value, [bandHostNames(from), bandHostNames(to)]];
     focusedCell.value = [0, 0];
-  } else openDetails(a === b ? { node: a } : { from: a, to: b });
+    pointedCell.value = undefined;
+  } else openItem(a === b ? { type: "node", name: a } : { type: "link", from: a, to: b });
 }
 
+/** A browser imitates a mouse there, which leaves the matrix just before a tap reaches the button below it. */
+const isTouchScreen = (): boolean => matchMedia("(hover: none)").matches;
 const closeGroup = (): unknown => (drillDownStack.value = drillDownStack.value.slice(0, -1));
 const UNITS: Readonly<Record<LinkMetric, string>> = {
   latency: "round trip in ms",
@@ -140,7 +143,7 @@ export function Matrix() {
     onFocus: () => (pointedCell.value = focusedCell.value = [row, column]),
     onMouseEnter: () => (pointedCell.value = [row, column]),
     // On a touch screen, a tap only selects the cell. The button below the matrix opens it.
-    onClick: () => matchMedia("(hover: none)").matches || openCell([row, column]),
+    onClick: () => (isTouchScreen() ? (pointedCell.value = [row, column]) : openCell([row, column])),
   });
   return (
     <section class="map" aria-labelledby="map">
@@ -162,7 +165,7 @@ export function Matrix() {
           ))}
         </div>
       </div>
-      <div class="frame" onMouseLeave={() => (pointedCell.value = undefined)}>
+      <div class="frame" onMouseLeave={() => isTouchScreen() || (pointedCell.value = undefined)}>
         <table ref={table} role="grid" class={isStale.value ? "old" : ""} onKeyDown={onKeyDown}>
           <caption>
             {UNITS[selectedMetric.value]}. Loss and bandwidth are from the row to the column, unless ↔ marks a round
@@ -217,8 +220,8 @@ export function Matrix() {
           </tbody>
         </table>
       </div>
-      <Legend />
       <CellDescription />
+      <Legend />
     </section>
   );
 }

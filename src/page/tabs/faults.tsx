@@ -1,42 +1,63 @@
 /** Lists the faults as `hypercore cluster faults` does, and shows all that is known of the selected one. */
 import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
+import { useEffect } from "preact/hooks";
 import { silenceCommandOf } from "../../beacon/diagnosis/silences/words.js";
-import { returnsText } from "../../beacon/incidents/wording.js";
+import type { Fault, PresentFault } from "../../beacon/diagnosis/summary/faults.js";
+import { adviceText, causeWordsOf, locationText } from "../../beacon/diagnosis/wording.js";
+import { conditionWords, listedKindOf, returnsText } from "../../beacon/incidents/wording.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
 import type { ListedFault } from "../../cli/faults/fault-list.js";
-import { addressOf, faults, lastDay, lastMonth, select, selectedFault, selection } from "../incidents.js";
+import { consulAdvice } from "../../cli/faults/outages.js";
+import { correctView, ItemLink } from "../address/router.js";
+import {
+  DAY_POLL_INTERVAL_MS,
+  faults,
+  incidents,
+  incidentsStatus,
+  itemOf,
+  lastDay,
+  selectedFault,
+  selection,
+  type ServedListing,
+} from "../incidents.js";
+import { Outdated } from "../outdated.js";
+import { fetchJson, useResource } from "../requests.js";
 import { ActionList } from "./nomad.js";
 import { cluster } from "../state.js";
+import { Sentence } from "../words.js";
 
 const ROWS_PER_PAGE = 50;
+const READING_TEXT = "Reading the incidents …";
 const maxRows = signal(ROWS_PER_PAGE);
 
 export function Faults() {
-  const { isStored = false, problem } = lastDay.value ?? {};
   const more = faults.value.length - maxRows.value;
   return (
     <>
+      <Outdated what="the incidents" status={incidentsStatus.value} />
       <ul class="faults">
         {faults.value.slice(0, maxRows.value).map((fault) => (
           <FaultRow key={fault.id ?? `${fault.kind} ${fault.nodes.join()} ${fault.sinceMs}`} fault={fault} />
         ))}
       </ul>
       {more > 0 && <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>{more} more</button>}
-      <p class="none">
-        {faults.value.length === 0 && "No fault is recorded. "}
-        {problem !== undefined
-          ? `The stored incidents cannot be read: ${problem}`
-          : isStored
-            ? "Incidents are kept for 30 days."
-            : "No sidecar stores incidents, so faults are kept for 24 hours."}
-      </p>
+      {incidentsStatus.value.problem === undefined && <p class="none">{retentionText()}</p>}
     </>
   );
 }
 
+function retentionText(): string {
+  const listing = lastDay.data.value;
+  if (listing === undefined) return READING_TEXT;
+  const kept = listing.isStored
+    ? "Incidents are kept for 30 days."
+    : "No sidecar stores incidents, so faults are kept for 24 hours.";
+  return faults.value.length === 0 ? `No fault is recorded. ${kept}` : kept;
+}
+
 function FaultRow({ fault }: { fault: ListedFault }) {
-  const { id, level, untilMs, text, worst, silence } = fault;
+  const { level, untilMs, text, worst, silence } = fault;
   const { atMs = 0 } = cluster.value ?? {};
   const command = silenceCommand(fault);
   return (
@@ -47,13 +68,9 @@ function FaultRow({ fault }: { fault: ListedFault }) {
       <span class="when">{periodText(fault, atMs)}</span>
       <span class="level">{level}</span>
       <div>
-        {id === null ? (
-          <button onClick={() => select(fault)}>{text}</button>
-        ) : (
-          <a href={addressOf(id)} onClick={() => select(id)}>
-            {text}
-          </a>
-        )}
+        <span class="what">
+          <ItemLink item={itemOf(fault)}>{text.replace(/\.$/, "")}</ItemLink>.
+        </span>
         <span class="quiet">{[worst, returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}</span>
         {command !== undefined && <Command text={command} />}
       </div>
@@ -61,24 +78,24 @@ function FaultRow({ fault }: { fault: ListedFault }) {
   );
 }
 
-/** Shows the selected fault's times, silence and actions in Nomad, or says that its incident is unknown. */
+/** Shows the selected fault's times, advice, silence and actions in Nomad, or says that it is unknown. */
 export function SelectedFaultFacts() {
   const { atMs = 0 } = cluster.value ?? {};
-  const fault = selectedFault.value;
+  const [item, fault] = [selection.value, selectedFault.value];
   if (fault === undefined)
-    return (
-      <p class="none">
-        {lastMonth.value === undefined
-          ? "Reading the incidents …"
-          : `No incident has the ID ${selection.value as string}. Incidents are kept for 30 days.`}
-      </p>
+    return item?.type === "incident" ? (
+      <UnlistedIncident id={item.id} />
+    ) : (
+      <p class="note">This fault is no longer listed. It may have become a part of another one.</p>
     );
+  const advice = adviceFor(fault);
   const command = silenceCommand(fault);
   return (
     <DefinitionList
       all={[
         ["Time", periodText(fault, atMs)],
         ["Level", fault.level],
+        ["Advice", advice && <Sentence text={advice} />],
         ["Returns", returnsText(fault, atMs)],
         ["Silence", fault.silence?.text],
         ["To silence it", command && <Command text={command} />],
@@ -86,6 +103,43 @@ export function SelectedFaultFacts() {
       ]}
     />
   );
+}
+
+/** A message can name an incident that has since become a part of another one, which is then shown instead. */
+function UnlistedIncident({ id }: { id: string }) {
+  const path = `/incidents?since=0&id=${encodeURIComponent(id)}`;
+  const { data, status } = useResource(path, () => fetchJson<ServedListing>(path), DAY_POLL_INTERVAL_MS);
+  const partOf = data?.incidents[0]?.partOf;
+  useEffect(() => {
+    if (partOf !== undefined) correctView({ item: { type: "incident", id: partOf } });
+  }, [partOf]);
+  const problem = status.problem ?? data?.problem;
+  if (problem !== undefined) return <Outdated what="the incident" status={{ problem }} />;
+  if (data?.incidents.length !== 0) return <p class="none">{READING_TEXT}</p>;
+  return <p class="note">No incident has the ID {id}. Incidents are kept for 30 days.</p>;
+}
+
+function adviceFor(listed: ListedFault): string | undefined {
+  const { silent = [], ended = [] } = cluster.value?.verdict ?? {};
+  const outage = silent.find(({ source, reason }) => source !== "this-host" && listed.kind === `consul-${reason}`);
+  if (outage !== undefined) return consulAdvice(outage);
+  const fault: Fault | undefined =
+    presentFaultOf(listed) ??
+    incidents.value.find(({ id }) => id === listed.id) ??
+    ended.find((one) => one.sinceMs === listed.sinceMs && isSameFault(one, listed));
+  if (fault === undefined) return undefined;
+  const { finding, condition } = fault;
+  if (condition === undefined || causeWordsOf(finding) !== undefined) return adviceText(finding);
+  // A node that has returned need not be started.
+  return listed.untilMs === null ? conditionWords(condition, locationText(finding)).cure : undefined;
+}
+
+function presentFaultOf(listed: ListedFault): PresentFault | undefined {
+  return listed.untilMs === null ? cluster.value?.verdict.faults.find((one) => isSameFault(one, listed)) : undefined;
+}
+
+function isSameFault(fault: Fault, { kind, scope, nodes }: ListedFault): boolean {
+  return listedKindOf(fault) === kind && fault.finding.scope === scope && fault.finding.nodes.join() === nodes.join();
 }
 
 /** The spans keep a line from breaking after the hyphens of a flag. */
@@ -100,19 +154,15 @@ function Command({ text }: { text: string }) {
 /** The end has its date only if that differs from the date of the beginning. */
 function periodText({ sinceMs, untilMs }: ListedFault, atMs: number): string {
   const since = sinceMs === null ? "unknown" : formatUtcTime(sinceMs, atMs);
-  if (untilMs === null) return `${since} to now`;
+  if (untilMs === null) return `${since}${sinceMs === null ? "" : " UTC"} to now`;
   const [day, endDay] = [sinceMs ?? untilMs, untilMs].map((ms) => new Date(ms).toISOString().slice(0, 10));
   const hasOtherDate = day !== endDay && since.startsWith(day ?? "");
   return `${since} to ${hasOtherDate ? `${endDay} ` : ""}${formatUtcTime(untilMs, untilMs)} UTC`;
 }
 
 /** Returns undefined if the fault is over or silenced, or is an outage of Consul. */
-function silenceCommand({ kind, scope, nodes, untilMs, silence }: ListedFault): string | undefined {
-  if (cluster.value === undefined || untilMs !== null || silence !== null) return undefined;
-  const present = cluster.value.verdict.faults.find(
-    ({ finding, condition }) =>
-      (finding.kind === kind || condition === kind) && finding.scope === scope && finding.nodes.join() === nodes.join(),
-  );
+function silenceCommand(fault: ListedFault): string | undefined {
+  const present = fault.silence === null ? presentFaultOf(fault) : undefined;
   return present && silenceCommandOf(present.finding);
 }
 

@@ -6,7 +6,8 @@ import type { PageNode } from "../../sidecar/view/live-state.js";
 import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
 import { countedNames } from "../../cli/faults/problems.js";
 import { nomadStateOf } from "./nomad.js";
-import { openDetails, cluster, verdictKey } from "../state.js";
+import { ItemLink } from "../address/router.js";
+import { cluster, verdictKey } from "../state.js";
 import { compactLatencyText, hostStateText } from "../words.js";
 
 interface Column {
@@ -42,7 +43,7 @@ const COLUMNS: readonly Column[] = [
     name: "state",
     value: (node) => `${stateText(node)[1] ? 0 : 1} ${node.name}`,
     text: (node) =>
-      [stateText(node)[0], nomadStateOf(node.name)?.word, node.hasUndatedKey && `"known" has no date`]
+      [stateText(node)[0], ageText(node), nomadStateOf(node.name)?.word, node.hasUndatedKey && `"known" has no date`]
         .filter(Boolean)
         .join(", "),
     widthRem: 12,
@@ -138,7 +139,7 @@ export function Nodes() {
                     class={isNumber === true ? "number" : name === "state" && stateText(node)[1] ? "bad" : ""}
                   >
                     {name === "node" ? (
-                      <button onClick={() => openDetails({ node: node.name })}>{node.name}</button>
+                      <ItemLink item={{ type: "node", name: node.name }}>{node.name}</ItemLink>
                     ) : (
                       text(node)
                     )}
@@ -192,6 +193,12 @@ function useStableOrder(nodes: readonly PageNode[], at: Element | null): PageNod
   const byName = new Map(nodes.map((node) => [node.name, node]));
   const isKept = new Set(names);
   return [...names.flatMap((name) => byName.get(name) ?? []), ...nodes.filter(({ name }) => !isKept.has(name))];
+}
+
+/** The row of a node that is down has its last known values. */
+function ageText({ isCurrent, signedAtMs }: PageNode): string | undefined {
+  if (isCurrent || signedAtMs === undefined) return undefined;
+  return `values ${formatDuration((cluster.value?.atMs ?? 0) - signedAtMs)} old`;
 }
 
 function bandwidthText({ bandwidth: { limitKbit, freeKbit, usedKbit, isMeasured, isAtLeast } }: PageNode): string {

@@ -1,28 +1,38 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
-import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
 import { actionText, nomadStatusLines } from "../../cli/faults/nomad-status.js";
 import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
-import { cluster, poll } from "../state.js";
+import { Outdated } from "../outdated.js";
+import { fetchJson, Resource } from "../requests.js";
+import { cluster } from "../state.js";
+import { Sentence } from "../words.js";
 
 /** The newest action comes first. */
 type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
 
 const POLL_INTERVAL_MS = 10_000;
 const FIRST_ACTIONS = 5;
-const nomad = signal<NomadReport | undefined>(undefined);
+const nomad = new Resource<NomadReport | null>(null);
 
 export function followNomad(): void {
-  poll("/page/nomad", POLL_INTERVAL_MS, nomad, undefined);
+  nomad.poll(() => fetchJson("/page/nomad"), POLL_INTERVAL_MS);
 }
 
 export function LeaderReport() {
+  return (
+    <div>
+      <Outdated what="the leader's report" status={nomad.status.value} />
+      {nomad.data.value && <Report {...nomad.data.value} />}
+    </div>
+  );
+}
+
+function Report(report: NomadReport) {
   const { atMs = 0 } = cluster.value ?? {};
-  if (nomad.value === undefined) return null;
-  const { leader, actions } = nomad.value;
-  const lines = nomadStatusLines(nomad.value, atMs);
+  const { leader, actions } = report;
+  const lines = nomadStatusLines(report, atMs);
   const whoLeads = leader === null ? "No placement leader is known" : `${leader} is the placement leader`;
   const idle = `${whoLeads}. Bad nodes stay eligible, because the setting nomad-eligibility is off.`;
   return (
@@ -31,7 +41,9 @@ export function LeaderReport() {
       <h3>Placement leader</h3>
       <ul>
         {(lines.length > 0 ? lines : [idle]).map((line) => (
-          <li key={line}>{line}</li>
+          <li key={line}>
+            <Sentence text={line} />
+          </li>
         ))}
       </ul>
       <RecentActions title="Other actions" actions={actions.filter((action) => !isMove(action))} />
@@ -75,16 +87,17 @@ export function ActionList({ actions }: { actions: readonly IncidentAction[] }) 
   );
 }
 
-/** Says in a word and in sentences what the leader does with this node. Returns undefined if it does nothing. */
+/** Says in a word and in sentences what the leader does with this node. Returns undefined if it does nothing, or if that is not known at present. */
 export function nomadStateOf(name: string): { word: string; lines: string[] } | undefined {
-  if (nomad.value === undefined) return undefined;
-  const ineligible = nomad.value.ineligible.filter(({ node }) => node === name);
-  const declined = nomad.value.declined.filter(({ node }) => node === name);
+  const report = nomad.data.value;
+  if (!report || nomad.status.value.problem !== undefined) return undefined;
+  const ineligible = report.ineligible.filter(({ node }) => node === name);
+  const declined = report.declined.filter(({ node }) => node === name);
   const [held] = ineligible;
   if (held === undefined && declined.length === 0) return undefined;
   return {
     word: held === undefined ? "stays eligible" : held.isDryRun ? "would be ineligible" : "ineligible",
     // The first line names the leader.
-    lines: nomadStatusLines({ ...nomad.value, ineligible, declined }, cluster.value?.atMs ?? 0).slice(1),
+    lines: nomadStatusLines({ ...report, ineligible, declined }, cluster.value?.atMs ?? 0).slice(1),
   };
 }

@@ -1,12 +1,16 @@
 /** Shows how a policy ranks the nodes now. */
-import { useEffect, useState } from "preact/hooks";
+import { signal } from "@preact/signals";
+import { useLayoutEffect, useState } from "preact/hooks";
 import { rankText } from "../../cli/placement/jobs/rank-text.js";
 import type { ListedPolicy, PageRanking } from "../../features/steering/api/ranking-fields.js";
-import { fetchJson } from "../state.js";
+import { changeView, correctView, view } from "../address/router.js";
+import { Outdated, ReadAt } from "../outdated.js";
+import { fetchJson, useResource } from "../requests.js";
+import { Sentence } from "../words.js";
 
 const ROWS_PER_PAGE = 50;
-/** The entry of the list that stands for the policy in the text field. */
-const OWN_POLICY = "";
+/** The entry of the list that stands for the policy in the text field. No stored policy can have this name. */
+const OWN_POLICY = "~own";
 const EXAMPLE_POLICY = JSON.stringify(
   {
     version: 2,
@@ -24,76 +28,103 @@ const NOMAD_FAILURE_TEXTS = {
   unavailable: "The ranks in Nomad are not shown, because Nomad could not be read at NOMAD_ADDR.",
 };
 
-export function PolicyDryRun() {
-  const [policies, setPolicies] = useState<ListedPolicy[]>();
-  // Without Consul there is no list, but a policy from the text field can still be applied.
-  useEffect(() => void fetchJson<ListedPolicy[]>("/page/policies").then(setPolicies, () => setPolicies([])), []);
-  return policies === undefined ? null : <PolicyChoice policies={policies} />;
+/** The typed policy outlives a change of tab and a reload. A browser that forbids storage keeps it only in memory. */
+const draft = signal(withStorage((storage) => storage.getItem("policy")) ?? EXAMPLE_POLICY);
+
+function withStorage<T>(use: (storage: Storage) => T): T | undefined {
+  try {
+    return use(sessionStorage);
+  } catch {
+    return undefined;
+  }
 }
 
-function PolicyChoice({ policies }: { policies: readonly ListedPolicy[] }) {
-  const [text, setText] = useState(EXAMPLE_POLICY);
-  const [asked, setAsked] = useState({ name: policies[0]?.name ?? OWN_POLICY, text });
-  const ranking = useRanking(asked);
-  const steers = policies.some(({ name, isRanked }) => name === asked.name && isRanked);
+function saveDraft(text: string): void {
+  draft.value = text;
+  withStorage((storage) => storage.setItem("policy", text));
+}
+
+export function PolicyDryRun() {
+  const { data, status } = useResource("policies", () => fetchJson<ListedPolicy[]>("/page/policies"));
+  const { policy } = view.value;
+  // Without Consul there is no list, but a policy from the text field can still be applied.
+  const isSettled = data !== undefined || (status.problem !== undefined && !status.isRefused);
+  useLayoutEffect(() => {
+    if (isSettled && policy === undefined) correctView({ policy: data?.[0]?.name ?? OWN_POLICY });
+  });
+  return (
+    <>
+      <Outdated what="the stored policies" status={status} />
+      {!isSettled && <ReadAt status={status} waiting="Reading the policies …" />}
+      {isSettled && policy !== undefined && <PolicyChoice policies={data} chosen={policy} />}
+    </>
+  );
+}
+
+function PolicyChoice({ policies, chosen }: { policies: readonly ListedPolicy[] | undefined; chosen: string }) {
+  const [clicks, setClicks] = useState(0);
+  const listed = policies?.find(({ name }) => name === chosen);
+  const isUnlisted = listed === undefined && chosen !== OWN_POLICY;
   return (
     <>
       <p class="rank-by">
         <select
           aria-label="Rank by"
-          value={asked.name}
-          onChange={({ currentTarget }) => setAsked({ name: currentTarget.value, text })}
+          value={chosen}
+          onChange={({ currentTarget }) => changeView({ policy: currentTarget.value })}
         >
-          {policies.map(({ name, isRanked }) => (
+          {isUnlisted && <option value={chosen}>{chosen}</option>}
+          {policies?.map(({ name, isRanked }) => (
             <option key={name} value={name}>
               {isRanked ? `${name} (steers Nomad)` : name}
             </option>
           ))}
           <option value={OWN_POLICY}>Write your own</option>
         </select>
-        <button class="main" onClick={() => setAsked({ name: asked.name, text })}>
+        <button class="main" onClick={() => setClicks(clicks + 1)}>
           Rank the nodes
         </button>
         <span class="quiet">Nothing is stored, and nothing is started.</span>
       </p>
-      {asked.name === OWN_POLICY && (
+      {chosen === OWN_POLICY && (
         <textarea
           aria-label="Policy"
           rows={12}
-          value={text}
-          onInput={({ currentTarget }) => setText(currentTarget.value)}
+          value={draft.value}
+          onInput={({ currentTarget }) => saveDraft(currentTarget.value)}
         />
       )}
+      {isUnlisted && policies !== undefined ? (
+        <p class="note">There is no policy {chosen}. It may have been removed.</p>
+      ) : (
+        <Ranking key={`${chosen} ${clicks}`} policy={chosen} steers={listed?.isRanked === true} />
+      )}
+    </>
+  );
+}
+
+function Ranking({ policy, steers }: { policy: string; steers: boolean }) {
+  const [body] = useState(draft.peek());
+  const { data: ranking, status } = useResource(policy, () =>
+    policy === OWN_POLICY
+      ? fetchJson<PageRanking>("/page/rank", { body })
+      : fetchJson<PageRanking>(`/page/ranking?policy=${encodeURIComponent(policy)}`),
+  );
+  return (
+    <>
+      <Outdated what="the ranking" status={status} />
       {ranking?.problems.map((problem) => (
         <p key={problem} class="bad">
-          {problem}
+          <Sentence text={problem} />
         </p>
       ))}
       {steers && ranking?.nomadFailure !== undefined && (
         <p class="quiet">{NOMAD_FAILURE_TEXTS[ranking.nomadFailure]}</p>
       )}
       {ranking !== undefined && ranking.nodes.length > 0 && <RankingTable nodes={ranking.nodes} />}
+      <ReadAt status={status} waiting="Ranking the nodes …" />
     </>
   );
-}
-
-/** Fetches a ranking whenever `asked` is a new object. A late response to an earlier request is ignored. */
-function useRanking(asked: { name: string; text: string }): PageRanking | undefined {
-  const [ranking, setRanking] = useState<PageRanking>();
-  useEffect(() => {
-    let isCurrent = true;
-    const response =
-      asked.name === OWN_POLICY
-        ? fetchJson<PageRanking>("/page/rank", asked.text)
-        : fetchJson<PageRanking>(`/page/ranking?policy=${encodeURIComponent(asked.name)}`);
-    void response
-      .catch((error: Error) => ({ problems: [error.message], nodes: [] }))
-      .then((result) => isCurrent && setRanking(result));
-    return () => {
-      isCurrent = false;
-    };
-  }, [asked]);
-  return ranking;
 }
 
 function RankingTable({ nodes }: Pick<PageRanking, "nodes">) {

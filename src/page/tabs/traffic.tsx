@@ -1,5 +1,4 @@
 /** Shows this month's dearest jobs as bars. It reads only when its tab is opened, because the read covers every node. */
-import { useEffect, useState } from "preact/hooks";
 import { formatBytes, pluralize } from "../../cli/terminal/format-values.js";
 import {
   assumedJoblessText,
@@ -9,25 +8,25 @@ import {
   ROW_LABELS,
 } from "../../cli/usage/usage-notes.js";
 import type { MonthSummary } from "../../features/traffic/bill/month-summary.js";
-import { fetchJson } from "../state.js";
+import { Outdated, ReadAt } from "../outdated.js";
+import { fetchJson, useResource } from "../requests.js";
 
 type Cost = MonthSummary["total"];
 
 const MAX_MISSING_LINES = 3;
 const MAX_NODES_IN_LINE = 5;
+/** The server reads one node after the other, which takes minutes in a very large cluster. */
+const BILL_TIMEOUT_MS = 300_000;
 
 export function Traffic() {
-  const [summary, setSummary] = useState<MonthSummary | Error>();
-  useEffect(() => void fetchJson<MonthSummary>("/page/bill").then(setSummary, setSummary), []);
+  const { data, status } = useResource("bill", () =>
+    fetchJson<MonthSummary>("/page/bill", { timeoutMs: BILL_TIMEOUT_MS }),
+  );
   return (
     <div class="bill wide">
-      {summary === undefined ? (
-        <p class="quiet">Reading this month's traffic…</p>
-      ) : summary instanceof Error ? (
-        <p>This month's traffic could not be read: {summary.message}</p>
-      ) : (
-        <Month {...summary} />
-      )}
+      <Outdated what="this month's traffic" status={status} />
+      {data !== undefined && <Month {...data} />}
+      <ReadAt status={status} waiting="Reading this month's traffic …" />
     </div>
   );
 }
@@ -76,7 +75,7 @@ function Month(summary: MonthSummary) {
         <tbody>
           {rows.map((row) => (
             <tr key={row.label} class={row.isJob ? "" : "quiet"}>
-              <td title={row.label}>{row.label}</td>
+              <td>{row.label}</td>
               <td class="number">{amountText(row)}</td>
               <td class="number">{formatBytes(row.bytes)}</td>
               <td>

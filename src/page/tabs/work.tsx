@@ -2,7 +2,9 @@
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
-import { fetchJson, cluster, nowMs } from "../state.js";
+import { fetchJson } from "../requests.js";
+import { cluster, nowMs } from "../state.js";
+import { Sentence } from "../words.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 
 interface PlacementReason {
@@ -52,7 +54,9 @@ export function Workloads() {
           </li>
         ))}
         {count > oldest.length && (
-          <li class="bad">And {count - oldest.length} more: run hypercore cluster list on a node.</li>
+          <li class="bad">
+            And {count - oldest.length} more: run <code>hypercore cluster list</code> on a node.
+          </li>
         )}
         {all.slice(0, maxRows.value).map((work) => (
           <Workload key={work.id} {...work} />
@@ -95,7 +99,9 @@ function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload)
           {text} <span class="quiet">Why here?</span>
         </summary>
         {typeof reason === "string" ? (
-          <p>{reason}</p>
+          <p>
+            <Sentence text={reason} />
+          </p>
         ) : (
           reason !== undefined && (
             <>

@@ -122,6 +122,18 @@ export class ClusterView {
     return this.#list();
   }
 
+  /**
+   * Works like `list`, for people and their programs. The list is empty while the sidecar is starting, because a part
+   * of the cluster would pass for all of it. If an outage or a problem delays the start, that is reported instead.
+   */
+  async listIfStarted(): Promise<NodeView[]> {
+    const nodes = await this.list();
+    const { node, joined, newest, steppedDown } = this.deps.self;
+    const lacksOwnRecord = newest === undefined && !steppedDown && node?.node !== CONTROLLER_NODE;
+    const isStarting = lacksOwnRecord || (joined && this.#snapshot === NO_SNAPSHOT);
+    return isStarting && this.outages().length === 0 ? [] : nodes;
+  }
+
   /** Lists all nodes if the cluster watch is already running, without keeping it alive. Otherwise returns undefined. */
   async peek(): Promise<NodeView[] | undefined> {
     return this.#snapshot === NO_SNAPSHOT ? undefined : this.#list();

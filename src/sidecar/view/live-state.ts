@@ -40,8 +40,10 @@ export interface PageState {
   atMs: number;
   /** The name of the node that serves the page. */
   self: string;
-  /** Set if `hypercore ui` serves the page. The history of links begins at this Unix time. */
-  viewerSinceMs?: number | undefined;
+  /** True if `hypercore ui` serves the page. */
+  isViewer: boolean;
+  /** The history of links begins at this Unix time. Absent if it goes back to an earlier process. */
+  historySinceMs?: number | undefined;
   verdict: ClusterHealth;
   silent: DependencyOutage[];
   nodes: PageNode[];
@@ -55,7 +57,8 @@ export interface PageStateCacheDeps {
   history: LinkHistory;
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
-  viewerSinceMs?: number | undefined;
+  isViewer?: boolean;
+  historySinceMs?: number | undefined;
   evidence: () => readonly Evidence[];
   /**
    * The signal aborts when the sidecar stops. From then on the cached state is served, because Consul's client is
@@ -105,7 +108,8 @@ export class PageStateCache {
     return {
       atMs: nowMs,
       self: self(),
-      viewerSinceMs: this.deps.viewerSinceMs,
+      isViewer: this.deps.isViewer === true,
+      historySinceMs: this.deps.historySinceMs,
       verdict,
       silent,
       nodes: views.map((view) =>
@@ -161,7 +165,8 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     /** If this is false, the other fields hold the node's last known values. */
     isCurrent: isCurrent(view),
     publicKey: beacon?.key.hex,
-    ageMs: beacon?.ageMs,
+    /** The node signed the newer of its two records at this Unix time. */
+    signedAtMs: record && Math.max(record.issuedAtMs, state?.issuedAtMs ?? 0),
     latencyUs: network.latencyUs,
     isEstimated: network.source === "estimated" ? true : undefined,
     jitterUs: network.jitterUs,

@@ -1,14 +1,15 @@
 /** Shows where the jobs of one policy run, what moves, and why the rest stays. */
-import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { rankStatusWarnings } from "../../../cli/placement/policies/rank-warnings.js";
 import type { PagePlacement, PolicyPicture } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
-import { activeTab, fetchJson } from "../../state.js";
+import { changeView, view } from "../../address/router.js";
+import { Outdated, ReadAt } from "../../outdated.js";
+import { fetchJson, useResource } from "../../requests.js";
+import { Sentence } from "../../words.js";
 import { LeaderReport } from "../nomad.js";
 import { homeZones, leadingSentence } from "./sentence.js";
 import { Zones } from "./zones.js";
 
-const ADDRESS = "#placement";
 const POLL_INTERVAL_MS = 2_000;
 const MAX_NAMED_JOBS = 5;
 const FIRST_COMMANDS = [
@@ -17,27 +18,19 @@ const FIRST_COMMANDS = [
   "nomad job run api.nomad.hcl",
 ];
 
-/** Opens the tab whenever the page's address names it. */
-export function followPlacementAddress(): void {
-  const readAddress = (): void => {
-    if (location.hash === ADDRESS) activeTab.value = "Placement";
-  };
-  addEventListener("hashchange", readAddress);
-  readAddress();
-}
-
 export function Placement() {
-  const [policy, setPolicy] = useState("");
-  const { placement, error } = usePlacement(policy);
-  const isLoaded = placement !== undefined;
-  useLayoutEffect(() => {
-    if (isLoaded && location.hash === ADDRESS) document.querySelector(".tabs")?.scrollIntoView();
-  }, [isLoaded]);
+  const { policy } = view.value;
+  const path = `/page/placement?policy=${encodeURIComponent(policy ?? "")}`;
+  const { data: placement, status } = useResource(path, () => fetchJson<PagePlacement>(path), POLL_INTERVAL_MS);
+  if (status.isRefused) return <Outdated what="the jobs" status={status} />;
   return (
-    <div class={error === undefined ? "placement" : "placement old"}>
-      {error !== undefined && <p class="bad">This tab is not up to date: {error}</p>}
-      {!isLoaded && error === undefined && <p class="quiet">Reading the jobs …</p>}
-      {isLoaded && <Overview {...placement} onChoose={setPolicy} />}
+    <div class="placement">
+      <Outdated what="the jobs" status={status} />
+      {placement === undefined ? (
+        <ReadAt status={status} waiting="Reading the jobs …" />
+      ) : (
+        <Overview {...placement} wanted={policy} />
+      )}
       <LeaderReport />
       <p class="limits">
         {placement?.scope === "following" && (
@@ -51,51 +44,42 @@ export function Placement() {
   );
 }
 
-/** Polls only while the tab and the browser's window are visible, because each request can make the server ask Nomad. */
-function usePlacement(policy: string) {
-  const [state, setState] = useState<{ placement?: PagePlacement; error?: string }>({});
-  useEffect(() => {
-    let isCurrent = true;
-    const poll = async (): Promise<void> => {
-      if (!isCurrent) return;
-      if (!document.hidden)
-        await fetchJson<PagePlacement>(`/page/placement?policy=${encodeURIComponent(policy)}`).then(
-          (placement) => isCurrent && setState({ placement }),
-          ({ message }: Error) => isCurrent && setState((before) => ({ ...before, error: message })),
-        );
-      setTimeout(() => void poll(), POLL_INTERVAL_MS);
-    };
-    void poll();
-    return () => {
-      isCurrent = false;
-    };
-  }, [policy]);
-  return state;
-}
-
-function Overview({ policies, scope, gaps, picture, onChoose }: PagePlacement & { onChoose: (name: string) => void }) {
+function Overview({ policies, scope, gaps, picture, wanted }: PagePlacement & { wanted: string | undefined }) {
+  // The server responds to an unknown name with its first policy.
+  if (wanted !== undefined && wanted !== picture?.policy)
+    return (
+      <Lead text={`The policy ${wanted} does not rank the nodes.`} policies={[wanted, ...policies]} chosen={wanted} />
+    );
   return (
     <>
-      <div class="lead">
-        <h2>{picture === undefined ? "No policy ranks the nodes yet." : leadingSentence(picture, scope)}</h2>
-        {picture !== undefined && (
-          <label class="rank-by">
-            Policy
-            <select onChange={({ currentTarget }) => onChoose(currentTarget.value)}>
-              {policies.map((name) => (
-                <option key={name} selected={name === picture.policy}>
-                  {name}
-                </option>
-              ))}
-            </select>
-          </label>
-        )}
-      </div>
+      <Lead
+        text={picture === undefined ? "No policy ranks the nodes yet." : leadingSentence(picture, scope)}
+        policies={policies}
+        chosen={picture?.policy}
+      />
       {picture !== undefined && <Zones {...picture} />}
       {picture !== undefined && <Reasons {...picture} />}
       <Lines title="Not shown" lines={gaps} />
       {(picture === undefined || (picture.groups === 0 && scope !== "none")) && <FirstSteps />}
     </>
+  );
+}
+
+function Lead({ text, policies, chosen }: { text: string; policies: readonly string[]; chosen: string | undefined }) {
+  return (
+    <div class="lead">
+      <h2>{text}</h2>
+      {chosen !== undefined && (
+        <label class="rank-by">
+          Policy
+          <select value={chosen} onChange={({ currentTarget }) => changeView({ policy: currentTarget.value })}>
+            {policies.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
+          </select>
+        </label>
+      )}
+    </div>
   );
 }
 
@@ -146,9 +130,4 @@ function Lines({ title, lines }: { title: string; lines: readonly string[] }) {
       </ul>
     </>
   );
-}
-
-/** The terminal's sentences put commands between backticks. */
-function Sentence({ text }: { text: string }) {
-  return text.split("`").map((part, index) => (index % 2 === 0 ? part : <code key={index}>{part}</code>));
 }

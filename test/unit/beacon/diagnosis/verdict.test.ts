@@ -6,6 +6,7 @@ import type { LinkFault } from "../../../../src/beacon/records/record.js";
 import type { NodeView, DependencyOutage } from "../../../../src/beacon/trust/node-view.js";
 import { verdictJson } from "../../../../src/cli/faults/verdict-json.js";
 import { displayedStatusLineOf, statusHeaderLines, statusLineOf } from "../../../../src/cli/faults/status-line.js";
+import { verifiedState } from "../../../harness/records.js";
 
 const NOW_MS = Date.UTC(2026, 0, 2, 3, 12, 40);
 const at = (time: string, day = 2): number => Date.parse(`2026-01-0${String(day)}T${time}Z`);
@@ -295,6 +296,27 @@ describe("statusLineOf", () => {
       });
     }
     expect(lineFor({ hosts: 1 })).toMatchObject({ suspect: "No link is measured yet.", look: "wait" });
+  });
+
+  test("says that a sidecar is starting while it lists no node", () => {
+    expect(lineFor({ ...cluster(), nodes: [], links: [] })).toMatchObject({
+      suspect: "The sidecar is still starting.",
+      look: "wait",
+    });
+  });
+
+  test.each([
+    [4, 6, 4],
+    [6, 15, 11],
+  ])("counts all links of %i nodes while a restarted sidecar has only one of its own", (hosts, all, measured) => {
+    const { nodes, links = [], ...rest } = cluster({ hosts });
+    const state = verifiedState({ node: "node-1", links: [] });
+    const inputs = {
+      ...rest,
+      nodes: nodes.map((node) => (node.name === "node-1" ? { ...node, state } : node)),
+      links: links.filter(({ a, b }) => a.name !== "node-1" || b.name === "node-2"),
+    };
+    expect(lineFor(inputs).suspect).toBe(`Still measuring: ${measured} of ${all} links have results.`);
   });
 
   test("stays good while a large cluster resamples its links, but waits for a new node", () => {

@@ -223,7 +223,7 @@ describe("selectNodes", () => {
   test("rejects an unknown name and suggests the closest known ones", () => {
     expect(() => names("bare-3")).toThrow(/no node "bare-3"\. Known: bare-1, bare-2, .* and 9 more\./);
     expect(() => names("node-1", "x", "y")).toThrow(/"x".*\n.*"y"/);
-    expect(() => selectNodes([], ["x"])).toThrow(/The cluster has no nodes/);
+    expect(() => selectNodes([], ["x"])).toThrow(/The sidecar is still starting/);
   });
 
   test("rejects an ID prefix that matches several nodes", () => {

@@ -6,6 +6,7 @@ import { ClusterView } from "../../../../src/sidecar/view/cluster-view.js";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../src/agents/consul/api.js";
 import type { MissingNode } from "../../../../src/sidecar/view/missing-nodes.js";
 import type { PeerReach } from "../../../../src/sidecar/probe/thread/reach-history.js";
+import type { SignedRecords } from "../../../../src/sidecar/self/self.js";
 import { StateStore } from "../../../../src/sidecar/watch/records/state-store.js";
 import { retainedPromises } from "../../../harness/heap.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -27,7 +28,7 @@ const checked = (name: string, id: string): ServiceInstance =>
     ],
   }) as unknown as ServiceInstance;
 
-function fixture() {
+function fixture(newest?: SignedRecords) {
   const clock = {
     ms: 0,
     aheadMs: 0,
@@ -70,7 +71,7 @@ function fixture() {
     pins,
     clock,
     states: new StateStore(kv, clock),
-    self: { node: node("n1"), joined: true, newest: undefined, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
+    self: { node: node("n1"), joined: true, newest, steppedDown: false, cadence: { catalogReadMs: 1_000 } },
     consulHealth: {
       get isCatalogCurrent() {
         return state.knowsNodes;
@@ -118,6 +119,22 @@ describe("ClusterView", () => {
     state.outages = [{ source, reason, forMs, sinceMs: NOW_MS - forMs }];
     expect(await shown()).toHaveLength(1);
     expect(clock.ms).toBe(waitMs);
+  });
+
+  test("listIfStarted is empty until the sidecar has signed its records", async () => {
+    expect(await fixture().view.listIfStarted()).toEqual([]);
+  });
+
+  test("listIfStarted has no part of the cluster before the first read, unless an outage explains that", async () => {
+    const { state, view } = fixture({ beacon: verifiedBeacon({ node: "n1" }), state: verifiedState({ node: "n1" }) });
+    let respond: (nodes: CatalogNode[]) => void = () => {};
+    state.answer = () => new Promise((resolve) => (respond = resolve));
+    expect(await view.listIfStarted()).toEqual([]);
+    state.outages = [{ source: "consul-servers", reason: "no-answer", forMs: 9_000, sinceMs: NOW_MS }];
+    expect(await view.listIfStarted()).toHaveLength(1);
+    state.outages = [];
+    respond([node("n1"), node("n2")]);
+    expect(await view.listIfStarted()).toHaveLength(2);
   });
 
   test("keeps nothing of the listings that have given up on the first read", async () => {

@@ -1,4 +1,5 @@
-/** Formats the page's values and host states. */
+/** Formats the page's values, host states and sentences. */
+import type { ComponentChildren } from "preact";
 import { formatMbit, formatMs } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
@@ -47,6 +48,11 @@ export function compactValueText(value: number, measure: LinkMetric): string {
 /** Formats a latency with few digits, because more would only flicker in a list. */
 export function compactLatencyText(us: number): string {
   return `${compactValueText(us / 1_000, "latency")} ms`;
+}
+
+/** The terminal's sentences put commands between backticks. `plain` renders the text between the commands. */
+export function Sentence({ text, plain }: { text: string; plain?: (text: string) => ComponentChildren }) {
+  return text.split("`").map((part, i) => (i % 2 === 0 ? (plain?.(part) ?? part) : <code key={i}>{part}</code>));
 }
 
 /** Describes a host's state according to the verdict. A host without a sidecar gets its status from Consul. */

@@ -4,7 +4,7 @@ import {
   buildMatrixBands,
   type MatrixNode,
   sharedNamePrefix,
-} from "../../../src/page/matrix-bands.js";
+} from "../../../../src/page/map/matrix-bands.js";
 
 const ZONES = ["eu-1a", "eu-1b", "eu-1c", "us-1a", "us-1b", "us-1c", "ap-1a", "ap-1b", "ap-1c"];
 const NO_HIGHLIGHTS = { suspects: [], ends: [] };

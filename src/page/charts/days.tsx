@@ -4,28 +4,28 @@
  * loses packets shows its round-trip loss instead.
  */
 import { signal } from "@preact/signals";
-import { useEffect, useRef, useState } from "preact/hooks";
-import { isLossy, isSlow } from "../beacon/diagnosis/link-issue.js";
-import { isInterruption } from "../beacon/diagnosis/summary/faults.js";
-import { LINKS_PER_NODE, type ClusterHealth } from "../beacon/diagnosis/verdict.js";
-import { linkIssueText } from "../beacon/diagnosis/wording.js";
-import { percentText } from "../base/text/figure-text.js";
-import { DAY_MS, HOUR_MS, formatDuration, formatUtcTime } from "../base/text/time-text.js";
-import { formatMs } from "../cli/terminal/format-values.js";
-import type { ListedFault } from "../cli/faults/fault-list.js";
-import type { LinkStepStats } from "../sidecar/probe/links/link-history.js";
-import { SelectedFaultFacts } from "./tabs/faults.js";
-import { chartPeriod, leadingFault, selectedFault, selection } from "./incidents.js";
+import { useEffect, useMemo, useRef } from "preact/hooks";
+import { isSlow, type LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import { isInterruption } from "../../beacon/diagnosis/summary/faults.js";
+import { LINKS_PER_NODE, type ClusterHealth } from "../../beacon/diagnosis/verdict.js";
+import { linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { percentText } from "../../base/text/figure-text.js";
+import { DAY_MS, HOUR_MS, formatDuration, formatUtcTime } from "../../base/text/time-text.js";
+import { formatMs } from "../../cli/terminal/format-values.js";
+import type { ListedFault } from "../../cli/faults/fault-list.js";
+import { changeView, ItemLink, view } from "../address/router.js";
+import { SelectedFaultFacts } from "../tabs/faults.js";
+import { chartPeriod, faults as listedFaults, leadingFault, selectedFault, selection } from "../incidents.js";
+import { clusterStatus, Outdated } from "../outdated.js";
+import { fetchJson, Resource } from "../requests.js";
 import {
-  type FaultPeriod,
-  fetchJson,
   badLinks,
-  openDetails,
-  detailsTarget,
   cluster,
-  linkFaultPeriods,
   faultAffectsLink,
   recentlyEndedFaults,
+  isOnLink,
+  isStale,
+  isWithinScope,
   linkBetween,
   unresponsiveHosts,
   nodeNameByIndex,
@@ -34,11 +34,24 @@ import {
   shortName,
   issueBetween,
   verdictKey,
-} from "./state.js";
-import { compactLatencyText } from "./words.js";
+} from "../state.js";
+import { compactLatencyText } from "../words.js";
+import {
+  type ChartTimes,
+  columnsOf,
+  type FaultPeriod,
+  HISTORY_STEP_MS,
+  historyStepIndex,
+  levelsOf,
+  type LinkHistory,
+  momentOf,
+  overlaps,
+  roundTripLossOf,
+  STEPS_PER_DAY,
+  type TimeRange,
+  usualUsOf,
+} from "./columns.js";
 
-const HISTORY_STEP_MS = 300_000;
-const STEPS_PER_DAY = 288;
 /**
  * The history is polled more often than it gains a 5-minute step, because the values of the current step still change.
  */
@@ -48,16 +61,12 @@ const MAX_INITIAL_CHARTS = 5;
 /** The height is in units of the SVG view box. */
 const CHART_HEIGHT = 24;
 
-type LinkHistory = readonly (LinkStepStats | null)[];
 interface HostPair {
   from: string;
   to: string;
 }
 
-interface TimeRange {
-  sinceMs: number;
-  untilMs: number;
-}
+const chartTimes = (): ChartTimes => cluster.value ?? { atMs: 0 };
 
 /** The charts show at least this much time before and after a fault. */
 const FAULT_MARGIN_MS = 300_000;
@@ -74,8 +83,9 @@ function zoomRange(shown: ListedFault | "day" | "hour" | undefined, atMs: number
   return rangeAround(faultRange(shown, atMs), atMs);
 }
 
-/** The five labels of the axis differ by at least a minute. */
-const MIN_RANGE_MS = 240_000;
+/** The five labels of the axis differ by at least a second. In a short range, they show the seconds. */
+const MIN_RANGE_MS = 4_000;
+const SHORT_RANGE_MS = 240_000;
 
 /**
  * Returns the time since the first measurement or fault, because minutes would be invisible in a chart of a day. Returns
@@ -83,10 +93,11 @@ const MIN_RANGE_MS = 240_000;
  */
 export function shortHistoryRange(histories: readonly LinkHistory[], atMs: number): TimeRange | undefined {
   const { ended = [], faults = [] } = cluster.value?.verdict ?? {};
-  const measured = wholeDayColumns(atMs).find((_, step) => histories.some((history) => history[step]));
-  if (measured === undefined) return undefined;
-  const starts = [measured, ...ended, ...faults.map(({ finding }) => finding)].map(({ sinceMs = atMs }) => sinceMs);
-  const sinceMs = Math.min(atMs - MIN_RANGE_MS, ...starts);
+  const firstStep = columnsOf(undefined, atMs).find((_, step) => histories.some((history) => history[step]));
+  if (firstStep === undefined) return undefined;
+  const measuredSinceMs = Math.max(firstStep.sinceMs, chartTimes().historySinceMs ?? 0);
+  const starts = [...ended, ...faults.map(({ finding }) => finding)].map(({ sinceMs = atMs }) => sinceMs);
+  const sinceMs = Math.min(atMs - MIN_RANGE_MS, measuredSinceMs, ...starts);
   return atMs - sinceMs > DAY_MS / 2 ? undefined : { sinceMs, untilMs: atMs };
 }
 
@@ -116,27 +127,19 @@ function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
 }
 
 /** Polls the last day's history of the given links while the component is mounted. */
-export function useLinkHistories(pairs: readonly HostPair[]): (pair: HostPair) => LinkHistory {
+export function useLinkHistories(pairs: readonly HostPair[]) {
   // Only the shown links are held in memory, because a page can stay open for months.
-  const [read, setRead] = useState<ReadonlyMap<string, LinkHistory>>(new Map());
-  const key = pairs.map(({ from, to }) => `${from} ${to}`).join("\n");
-  useEffect(() => {
-    const all = async (): Promise<void> => {
-      const days = await Promise.all(
-        pairs.map(({ from, to }) =>
-          fetchJson<{ moments: LinkHistory }>(`/page/day?${new URLSearchParams({ a: from, b: to }).toString()}`).then(
-            ({ moments }) => [`${from} ${to}`, moments] as const,
-            () => undefined,
-          ),
-        ),
-      );
-      setRead(new Map(days.filter((day) => day !== undefined)));
-    };
-    void all();
-    const timer = setInterval(() => void all(), HISTORY_POLL_INTERVAL_MS);
-    return () => clearInterval(timer);
-  }, [key]);
-  return ({ from, to }) => read.get(`${from} ${to}`) ?? [];
+  const histories = useMemo(() => new Resource<Record<string, LinkHistory>>(), []);
+  const queryOf = ({ from, to }: HostPair): string => new URLSearchParams({ a: from, b: to }).toString();
+  const queries = pairs.map(queryOf);
+  const readOne = async (query: string) =>
+    [query, (await fetchJson<{ moments: LinkHistory }>(`/page/day?${query}`)).moments] as const;
+  const read = async () => Object.fromEntries(await Promise.all(queries.map(readOne)));
+  // With each new step, all values move by one place.
+  const step = Math.floor(chartTimes().atMs / HISTORY_STEP_MS);
+  useEffect(() => histories.poll(read, HISTORY_POLL_INTERVAL_MS), [queries.join(), step]);
+  const byQuery = histories.data.value;
+  return { historyOf: (pair: HostPair): LinkHistory => byQuery?.[queryOf(pair)] ?? [], status: histories.status.value };
 }
 
 /**
@@ -174,16 +177,17 @@ function quietFaultKind({ from, to }: HostPair): string | undefined {
 }
 
 const showsAllCharts = signal(false);
-const timeText = (ms: number): string => formatUtcTime(ms, ms).slice(0, 5);
+const timeText = (ms: number, hasSeconds = false): string => formatUtcTime(ms, ms).slice(0, hasSeconds ? 8 : 5);
 
 function chartsTitle(
   period: ListedFault | "day" | "hour" | undefined,
   zoom: TimeRange | undefined,
   atMs: number,
 ): string {
-  const id = typeof selection.value === "string" ? selection.value : selectedFault.value?.id;
-  if (id) return `Incident ${id}`;
-  if (typeof period === "object") return `Around ${timeText(faultRange(period, atMs).sinceMs)}`;
+  const item = selection.value;
+  if (item?.type === "incident") return `Incident ${item.id}`;
+  const sinceMs = item?.sinceMs ?? (typeof period === "object" ? faultRange(period, atMs).sinceMs : undefined);
+  if (sinceMs !== undefined) return `Around ${timeText(sinceMs)}`;
   return period === "hour" ? "Last hour" : recentRangeText(zoom);
 }
 
@@ -193,7 +197,7 @@ export function recentRangeText(zoom: TimeRange | undefined): string {
 }
 
 export function HistoryCharts() {
-  const { atMs = 0, verdict, viewerSinceMs } = cluster.value ?? {};
+  const { atMs = 0, verdict, isViewer, historySinceMs = 0 } = cluster.value ?? {};
   const worst = useWorstLinks();
   const [isSelected, fault] = [selection.value !== undefined, selectedFault.value];
   const period = fault ?? (chartPeriod.value === "fault" ? leadingFault.value : chartPeriod.value);
@@ -201,7 +205,7 @@ export function HistoryCharts() {
   const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
   const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
   const shown = pairs.slice(0, !hasCharts ? 0 : showsAllCharts.value && isBad ? 50 : rows);
-  const dayOf = useLinkHistories(shown);
+  const { historyOf: dayOf, status } = useLinkHistories(shown);
   const zoom = zoomRange(period, atMs) ?? shortHistoryRange(shown.map(dayOf), atMs);
   const charts = shown.map((pair) => {
     const kind = fault?.kind ?? issueBetween(pair.from, pair.to)?.kind ?? quietFaultKind(pair);
@@ -210,7 +214,7 @@ export function HistoryCharts() {
   const scale = chartScaleOf(charts);
   const { sinceMs, untilMs } = zoom ?? { sinceMs: atMs - DAY_MS, untilMs: atMs };
   return (
-    <section class="days" aria-labelledby="days" hidden={detailsTarget.value !== undefined}>
+    <section class="days" aria-labelledby="days" hidden={view.value.item !== undefined && !isSelected}>
       <div class="head">
         <h2 id="days" tabIndex={-1}>
           {chartsTitle(period, zoom, atMs)}
@@ -218,12 +222,15 @@ export function HistoryCharts() {
         {hasCharts && <span class="unit">UTC, {scaleText(scale)}</span>}
         <PeriodChoice />
       </div>
+      {isSelected && <Outdated what="the cluster" status={clusterStatus.value} />}
+      {!isStale.value && <Outdated what="the charts" status={status} />}
       {hasCharts && (
         <>
           <p class="axis">
             {[0, 1, 2, 3, 4].map((quarters) => {
               const ms = sinceMs + (quarters * (untilMs - sinceMs)) / 4;
-              return <span key={quarters}>{ms === atMs ? "now" : timeText(ms)}</span>;
+              const isNow = ms === atMs && !isStale.value;
+              return <span key={quarters}>{isNow ? "now" : timeText(ms, untilMs - sinceMs < SHORT_RANGE_MS)}</span>;
             })}
           </p>
           <ul class="charts">
@@ -242,7 +249,7 @@ export function HistoryCharts() {
               </li>
             ))}
           </ul>
-          {viewerSinceMs !== undefined && viewerSinceMs > atMs - DAY_MS && (
+          {isViewer && historySinceMs > atMs - DAY_MS && (
             <p class="none">
               The charts of links begin at the start of <code>hypercore ui</code>.
             </p>
@@ -269,7 +276,7 @@ function PeriodChoice() {
   const hasFault = leadingFault.value !== undefined;
   const chosen = chartPeriod.value === "fault" && !hasFault ? "day" : chartPeriod.value;
   const choose = (name: typeof chosen): void => {
-    selection.value = undefined;
+    changeView({ item: undefined });
     // Without a fault, the day is the default, and the charts still open on the next fault.
     chartPeriod.value = name === "day" && !hasFault ? "fault" : name;
   };
@@ -296,11 +303,11 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
   const rtt = hasValues ? linkBetween(from, to)?.rtt : undefined;
   return (
     <>
-      <button onClick={() => openDetails({ from, to })}>
+      <ItemLink item={{ type: "link", from, to }}>
         {issue?.oneWayLossRatio === undefined
           ? [from, to].sort().map(shortName).join(" ↔ ")
           : `${shortName(issue.from.name)} → ${shortName(issue.to.name)}`}
-      </button>
+      </ItemLink>
       <span class={bad?.level ?? ""}>
         {issue !== undefined ? linkIssueText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
       </span>
@@ -309,7 +316,7 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
 }
 
 function clusterChartCaption(verdict: ClusterHealth | undefined): string {
-  if (verdict === undefined) return "";
+  if (verdict === undefined || isStale.value) return "old values";
   const { hosts, allLinks, bad, degraded, state, waiting } = verdict;
   if (unresponsiveHosts.value.size > 0)
     return `${unresponsiveHosts.value.size} of ${hosts.toLocaleString("en")} nodes missing`;
@@ -337,7 +344,7 @@ export function chartScaleOf(charts: readonly LinkChartData[]): ChartScale {
   const { atMs = 0 } = cluster.value ?? {};
   const lossy = charts.filter(({ showsLoss }) => showsLoss);
   const times = charts.flatMap(({ moments, showsLoss, zoom }) =>
-    showsLoss ? [] : columnsOf(zoom, atMs).map(({ sinceMs }) => moments[historyStepIndex(sinceMs, atMs)]?.p95Us ?? 0),
+    showsLoss ? [] : columnsOf(zoom, atMs).map((column) => momentOf(moments, column, chartTimes())?.p95Us ?? 0),
   );
   const losses = lossy.flatMap((chart) => lossByColumn(chart, atMs));
   return {
@@ -350,8 +357,28 @@ export function scaleText({ us, lossRatio }: ChartScale): string {
   return `0 to ${[us && compactLatencyText(us), lossRatio && `${percentText(lossRatio)} loss`].filter(Boolean).join(" or ")}`;
 }
 
-function roundTripLossOf(moment: LinkStepStats | null | undefined): number {
-  return moment ? 1 - (1 - moment.toLossRatio) * (1 - moment.fromLossRatio) : 0;
+/** Returns the periods of the last day in which the link had a fault, including a current one. */
+function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
+  const { verdict, atMs = 0 } = cluster.value ?? {};
+  const issue = issueBetween(from, to);
+  const present = issue ?? silencedIssueBetween(from, to);
+  const sinceMs = present && startOf(present);
+  const level: FaultPeriod["level"] = issue?.level ?? "silenced";
+  return [
+    ...(verdict?.ended ?? [])
+      .filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past))
+      .map((past) => ({ ...past, level: past.finding.level, isCertain: isOnLink(past.finding.worst, from, to) })),
+    ...(sinceMs === undefined ? [] : [{ level, sinceMs, untilMs: atMs, isCertain: true }]),
+  ];
+}
+
+/** Returns when the listed fault began to which the link's issue belongs. Its links can notice it at other times. */
+function startOf({ kind, from, to, sinceMs }: LinkIssue): number | undefined {
+  const fault = listedFaults.value.find(
+    (one) => one.untilMs === null && one.kind === kind && isWithinScope(one, from.name, to.name),
+  );
+  // A fault that has returned was not there all the time.
+  return (fault?.occurrences === 1 ? fault.sinceMs : undefined) ?? sinceMs;
 }
 
 /**
@@ -368,7 +395,9 @@ function lossByColumn({ from, to, moments, zoom }: LinkChartData, atMs: number):
   return columnsOf(zoom, atMs).map((column) => {
     const step = historyStepIndex(column.sinceMs, atMs);
     if (edges.has(step) && !faults.some((fault) => overlaps(fault, column))) return 0;
-    return step === STEPS_PER_DAY - 1 && issue?.kind === "loss" ? issue.lossRatio : roundTripLossOf(moments[step]);
+    return step === STEPS_PER_DAY - 1 && issue?.kind === "loss"
+      ? issue.lossRatio
+      : roundTripLossOf(momentOf(moments, column, chartTimes()));
   });
 }
 
@@ -379,10 +408,10 @@ function ClusterChart({ zoom }: { zoom: TimeRange | undefined }) {
   const faults = [
     // The whole-day view omits brief interruptions, because a few seconds would look like five minutes.
     ...ended.filter((one) => zoom !== undefined || !isInterruption(one)).map((one) => ({ ...one.finding, ...one })),
-    ...badLinks.value.map(({ to, level, sinceMs = atMs }) => ({
-      level,
-      links: unresponsiveHosts.value.has(to.name) ? Math.min(hosts - 1, LINKS_PER_NODE) : 1,
-      sinceMs,
+    ...badLinks.value.map((issue) => ({
+      level: issue.level,
+      links: unresponsiveHosts.value.has(issue.to.name) ? Math.min(hosts - 1, LINKS_PER_NODE) : 1,
+      sinceMs: startOf(issue) ?? atMs,
       untilMs: atMs,
     })),
     ...(verdict?.silenced ?? []).map(({ links, sinceMs = atMs }) => ({
@@ -419,13 +448,11 @@ const MIN_FAULT_BAR_HEIGHT = 2;
 export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartScale }) {
   const { from, to, moments: ofDay, showsLoss, zoom } = chart;
   const { atMs = 0 } = cluster.value ?? {};
-  const times = ofDay.flatMap((moment) => moment?.p50Us ?? []).sort((a, b) => a - b);
-  const usualUs = times[Math.floor(times.length / 2)];
+  const usualUs = usualUsOf(ofDay);
   const high = (value: number, top = scale.us ?? 1): number => (CHART_HEIGHT - 1) * Math.min(1, value / top);
   const columns = columnsOf(zoom, atMs);
-  const moments = columns.map(({ sinceMs }) => ofDay[historyStepIndex(sinceMs, atMs)] ?? null);
-  const faults = linkFaultPeriods(from, to);
-  const levels = columns.map((column, i) => levelOfColumn(column, moments[i] ?? null, faults, usualUs));
+  const moments = columns.map((column) => momentOf(ofDay, column, chartTimes()));
+  const levels = levelsOf(columns, ofDay, linkFaultPeriods(from, to), chartTimes());
   const losses = lossByColumn(chart, atMs);
   const heights = moments.map((moment, i) => {
     const isFaulty = levels[i] !== undefined;
@@ -454,51 +481,6 @@ export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartSca
       )}
     />
   );
-}
-
-/**
- * The faults that nodes signed take precedence over the history, because their times are exact. The history's
- * five-minute averages miss a short fault and outlast a long one.
- */
-function levelOfColumn(
-  column: TimeRange,
-  moment: LinkStepStats | null,
-  faults: readonly FaultPeriod[],
-  usualUs: number | undefined,
-): FaultPeriod["level"] | undefined {
-  const own = faults.filter((fault) => overlaps(fault, column) && (fault.isCertain || moment !== null));
-  if (own.length > 0) return own.some(({ level }) => level === "bad") ? "bad" : own[0]?.level;
-  const near = { sinceMs: column.sinceMs - 2 * HISTORY_STEP_MS, untilMs: column.untilMs + HISTORY_STEP_MS };
-  if (moment === null || faults.some((fault) => overlaps(fault, near))) return undefined;
-  const { p50Us } = moment;
-  return p50Us === undefined || isLossy(roundTripLossOf(moment)) || isSlow(p50Us, usualUs ?? p50Us) ? "bad" : undefined;
-}
-
-function columnsOf(zoom: TimeRange | undefined, atMs: number): TimeRange[] {
-  return zoom === undefined ? wholeDayColumns(atMs) : splitIntoChartColumns(zoom);
-}
-
-/** Splits the time range into 288 chart columns, as many as a day has 5-minute steps. */
-function splitIntoChartColumns({ sinceMs, untilMs }: TimeRange): TimeRange[] {
-  const widthMs = (untilMs - sinceMs) / STEPS_PER_DAY;
-  return Array.from({ length: STEPS_PER_DAY }, (_, i) => ({
-    sinceMs: sinceMs + i * widthMs,
-    untilMs: sinceMs + (i + 1) * widthMs,
-  }));
-}
-
-/** Returns the columns of the whole-day view. The last one contains `atMs`. */
-function wholeDayColumns(atMs: number): TimeRange[] {
-  const untilMs = (Math.floor(atMs / HISTORY_STEP_MS) + 1) * HISTORY_STEP_MS;
-  return splitIntoChartColumns({ sinceMs: untilMs - DAY_MS, untilMs });
-}
-
-function overlaps(fault: TimeRange, column: TimeRange): boolean {
-  return fault.sinceMs <= column.untilMs && fault.untilMs >= column.sinceMs;
-}
-
-function historyStepIndex(ms: number, atMs: number): number {
-  return STEPS_PER_DAY - 1 + Math.floor(ms / HISTORY_STEP_MS) - Math.floor(atMs / HISTORY_STEP_MS);
 }
 
 /** Describes the bad periods, such as `bad 06:20 to 06:35 and since 08:40 UTC`. */

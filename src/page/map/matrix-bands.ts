@@ -3,7 +3,7 @@
  * suspect node gets its own row within its group's space. One bad node therefore appears as one thin cross in a cluster
  * of any size, and no other row moves.
  */
-import { groupByKey } from "../base/group-by.js";
+import { groupByKey } from "../../base/group-by.js";
 
 export interface MatrixNode {
   name: string;
