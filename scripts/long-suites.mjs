@@ -154,10 +154,10 @@ export const LONG_SUITES = [
   {
     name: "rank-writes",
     purpose:
-      "Tests that metadata writes spare a failed system job on Nomad 1.11.3, and that a leader of release 0.6 only " +
-      "freezes matched ranks.",
-    needs: ["micromamba"],
-    minutes: 8,
+      "Tests on Nomad 1.11.3 that ranks, eligibility, the install and the uninstall revive no failed or rejected " +
+      "update.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
     tests: long("rank-writes"),
   },
   {

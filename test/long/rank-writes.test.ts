@@ -1,128 +1,265 @@
 /**
- * Tests on Nomad 1.11.3 when metadata must not be written: at rest, during the broken update of a system job, and by a
- * leader of release 0.6 that does not know a policy. The tests continue from one another.
+ * Tests on Nomad 1.11.3 that nothing which IBRL does revives a failed or a rejected update, from the install to the
+ * uninstall. The system job `ingress` reaches all four clients, and the service `shop` runs on node-3. node-1 has no
+ * sidecar. The tests continue from one another.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
-import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
-import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { localEnvironment, runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, testRunFolder } from "../harness/cluster.js";
+import { eventually } from "../harness/cluster.js";
+import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
-import { metric } from "../harness/observe.js";
-import { shownRanks, waitForRanks } from "../harness/ranked-jobs.js";
-import { builtRelease, RELEASE_0_6 } from "../harness/released.js";
+import { whyNoLab } from "../harness/lab.js";
+import { missing } from "../harness/needs.js";
 import { nomadJob } from "../harness/nomad-job.js";
+import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
 import { scenario } from "../harness/scenario.js";
 
-const TIMEOUT_MS = 600_000;
-const WAIT = { timeoutMs: 180_000, everyMs: 2_000 };
-/** The leader has had two rounds by then, and Nomad's servers would show their writes. */
-const TWO_ROUNDS_MS = 35_000;
-const NAME = "near-pg";
-const { step } = scenario(whyNoNewerNomad, TIMEOUT_MS);
+const TIMEOUT_MS = 900_000;
+const SOON = { timeoutMs: 120_000, everyMs: 1_000 };
+const WITHIN_A_MINUTE = { timeoutMs: 60_000, everyMs: 2_000 };
+/** A client has told the servers of a change by then, and Nomad has evaluated its jobs. */
+const EVALUATED_AFTER_MS = 15_000;
+const JOBS = ["ingress", "shop"];
+const INSTALL_FLAGS = `${CERTIFICATE_FLAGS} --notify-url-file url --exclude node-1`;
 
-let folder: ReturnType<typeof testRunFolder>;
-let cluster: LocalCluster;
-const sidecar = (index: number) => cluster.nodes[index]?.sidecar as SidecarProcess;
-const nomad = () => cluster.nodes[0]?.nomad as NomadAgent;
-const hypercore = (...args: string[]) => runCli(args, cluster.environment());
-const configOf = (index: number) => join(folder.path, `sidecar-${index}.json`);
-const configure = (index: number, settings: object) => writeFileSync(configOf(index), JSON.stringify(settings));
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "iptables");
+const { step } = scenario(whyNot, TIMEOUT_MS);
+
+class LabBeforeInstall extends OperatedLab {
+  /** Nomad by itself gives a bad update to two clients, so `ingress` needs node-1 too. */
+  protected override async deploy(): Promise<void> {
+    await this.run("nomad node eligibility -enable $ID1");
+  }
+}
+
+interface Allocation {
+  ID: string;
+  JobVersion: number;
+  DesiredStatus: string;
+  ClientStatus: string;
+}
+
+let lab: OperatedLab;
+/** The state of both jobs when they became stuck. */
+let stuck: Awaited<ReturnType<typeof jobStates>>;
+let ranksBefore: string;
 
 beforeAll(async () => {
-  folder = testRunFolder();
-  for (const index of [0, 1, 2]) configure(index, { "nomad-policies": ["near-*"] });
-  cluster = await startTestCluster({
-    nomad: true,
-    env: { ...localEnvironment(), NOMAD_BIN: (await newerNomad()).path },
-    consulConfig: (index) => ({ node_meta: { zone: `zone-${index}` } }),
-    sidecarArgs: (index) => [`--config=${configOf(index)}`, "--beacon-price-to=same-zone=0,other-zone=0.5"],
-  });
+  lab = new LabBeforeInstall(await newerNomad());
+  await lab.start();
+  await Promise.all([runIngress("exec sleep 86400"), runShop("exec sleep 86400")]);
+  await Promise.all(JOBS.map((job) => awaitDeployment(job, "successful")));
 }, TIMEOUT_MS);
 afterAll(async () => {
-  await stopTestCluster(cluster);
-  await folder?.remove();
+  await lab?.end();
 }, TIMEOUT_MS);
 
-async function moveDatabaseTo(zone: string): Promise<void> {
-  const entry = { Node: "rds", Address: "rds.invalid", Service: { Service: "pg", Tags: ["rw"], Meta: { zone } } };
-  await cluster.nodes[0]?.consul.request("/v1/catalog/register", { method: "PUT", body: JSON.stringify(entry) });
+const report = (text: string) => process.stderr.write(`${new Date().toISOString()} ${text}\n`);
+const allocationsOf = (job: string) => lab.readNomad<Allocation[]>(`/v1/job/${job}/allocations`);
+const versionOf = async (job: string) => (await lab.readNomad<{ Version: number }>(`/v1/job/${job}`)).Version;
+const deploymentOf = async (job: string) => (await lab.readNomad<{ ID: string }>(`/v1/job/${job}/deployment`)).ID;
+
+async function runJob(id: string, script: string, parts: Parameters<typeof nomadJob>[2]): Promise<void> {
+  const task = { Driver: "exec", Resources: { CPU: 20, MemoryMB: 32 } };
+  const Job = nomadJob(id, ["/bin/sh", "-c", script], { task, ...parts });
+  writeFileSync(join(lab.folder.path, `${id}.json`), JSON.stringify({ Job }));
+  await lab.run(`nomad job run -detach -json ${id}.json`);
 }
 
-async function runSystemJob(script: string): Promise<void> {
-  const group = { Update: { MaxParallel: 1, MinHealthyTime: 3e9 }, RestartPolicy: { Attempts: 0, Mode: "fail" } };
-  const Job = nomadJob("logs", ["/bin/sh", "-c", script], { job: { Type: "system" }, group });
-  await nomad().request("/v1/jobs", { method: "PUT", body: JSON.stringify({ Job }) });
+function runIngress(script: string, MinHealthyTime = 5e9): Promise<void> {
+  const group = { Update: { MaxParallel: 1, MinHealthyTime }, RestartPolicy: { Attempts: 0, Mode: "fail" } };
+  return runJob("ingress", script, { job: { Type: "system" }, group });
 }
 
-function waitForDeployment(Status: string): Promise<void> {
-  return eventually(
-    async () => expect(await nomad().getJson("/v1/job/logs/deployment")).toMatchObject({ Status }),
-    WAIT,
-  );
+function runShop(script: string): Promise<void> {
+  const Update = { MaxParallel: 1, Canary: 1, AutoPromote: true, MinHealthyTime: 20e9 };
+  return runJob("shop", script, { node: "node-3", group: { Update } });
 }
 
-async function goodAllocations(): Promise<string[]> {
-  const all =
-    await nomad().getJson<{ ID: string; JobVersion: number; DesiredStatus: string }[]>("/v1/job/logs/allocations");
-  return all.filter(({ JobVersion, DesiredStatus }) => JobVersion === 0 && DesiredStatus === "run").map(({ ID }) => ID);
-}
-
-step("a routine change of rank waits while a system job's update has failed, until the job is corrected", async () => {
-  await moveDatabaseTo("zone-0");
-  await runSystemJob("exec sleep 3600");
-  expect(await hypercore("policy", "put", NAME, "--near=rw.pg")).toMatchObject({ code: 0 });
-  await waitForRanks(cluster, NAME, "122");
-  await waitForDeployment("successful");
-  await runSystemJob("exit 1");
-  await waitForDeployment("failed");
-
-  await moveDatabaseTo("zone-2");
-  await sleep(TWO_ROUNDS_MS);
-  const spared = await goodAllocations();
-  expect(spared).not.toEqual([]);
+async function awaitDeployment(job: string, Status: string): Promise<void> {
+  const JobVersion = await versionOf(job);
   await eventually(
-    async () => expect((await hypercore("policy", "render", NAME)).stderr).toContain("system job logs"),
-    WAIT,
+    async () => expect(await lab.readNomad(`/v1/job/${job}/deployment`)).toMatchObject({ Status, JobVersion }),
+    SOON,
   );
-  await sleep(TWO_ROUNDS_MS);
-  expect([await shownRanks(cluster, NAME), await goodAllocations()]).toEqual(["122", spared]);
+}
 
-  await runSystemJob("exec sleep 3601");
-  await waitForRanks(cluster, NAME, "221");
-});
+async function failIngress(): Promise<void> {
+  await runIngress("exit 1");
+  await awaitDeployment("ingress", "failed");
+}
 
-step("a leader of release 0.6 only freezes the ranks of a matched policy", async () => {
-  await Promise.all([0, 1, 2].map((index) => sidecar(index).stop()));
-  configure(1, { "nomad-policies": ["low-latency"] });
-  sidecar(1).project = await builtRelease(folder, RELEASE_0_6);
-  await sidecar(1).restart();
-  await eventually(async () => (await metric(sidecar(1), "hypercore_ibrl_placement_leader")) === 1, WAIT);
-  await Promise.all([0, 2].map((index) => sidecar(index).restart()));
-  await moveDatabaseTo("zone-0");
-  await sleep(TWO_ROUNDS_MS);
-  expect(await shownRanks(cluster, "low-latency")).toMatch(/^\d{3}$/);
-  expect(await shownRanks(cluster, NAME)).toBe("221");
-  await sidecar(1).stop();
-  await waitForRanks(cluster, NAME, "152");
-});
+/** The pause lets the sidecars' last writes of --nomad-metadata arrive while the deployment still limits the update. */
+async function rejectIngress(): Promise<void> {
+  await runIngress("exec sleep 86401", 240e9);
+  await awaitDeployment("ingress", "running");
+  const id = await deploymentOf("ingress");
+  await lab.run(`nomad deployment pause ${id}`);
+  await sleep(EVALUATED_AFTER_MS);
+  await lab.run(`nomad deployment fail -detach ${id}`);
+}
 
-step("--nomad-metadata restores a deleted key, and lets publish intervals pass without a write", async () => {
-  const key = "unique.ibrl.price_set";
-  configure(0, { "nomad-policies": ["near-*"], "nomad-metadata": true, "publish-interval-min": "15s" });
-  await sidecar(0).restart();
-  const hasKey = async () => key in (await nomad().getJson<{ Meta: object }>("/v1/client/metadata")).Meta;
-  await eventually(hasKey, WAIT);
-  const writes = () => metric(sidecar(0), "hypercore_ibrl_nomad_metadata_writes_total");
+/** The canary works, and Nomad would promote it after 20 s. */
+async function rejectShop(): Promise<void> {
+  await runShop("exec sleep 86401");
+  const canary = expect.objectContaining({ JobVersion: await versionOf("shop"), ClientStatus: "running" });
+  await eventually(async () => expect(await allocationsOf("shop")).toContainEqual(canary), SOON);
+  await lab.run(`nomad deployment fail -detach ${await deploymentOf("shop")}`);
+}
+
+/** Returns each job's version and running allocations, and the evaluations that a change of a client has caused. */
+function jobStates() {
+  return Promise.all(
+    JOBS.map(async (job) => {
+      const running = (await allocationsOf(job)).filter(
+        ({ DesiredStatus, ClientStatus }) => DesiredStatus === "run" && ClientStatus !== "failed",
+      );
+      const evaluations = await lab.readNomad<{ ID: string; TriggeredBy: string }[]>(`/v1/job/${job}/evaluations`);
+      return {
+        version: await versionOf(job),
+        revert: `nomad job revert -namespace=default ${job} ${Math.min(...running.map((one) => one.JobVersion))}`,
+        running: running.map(({ ID, JobVersion }) => ({ ID, JobVersion })).sort((a, b) => a.ID.localeCompare(b.ID)),
+        evaluations: evaluations.filter(({ TriggeredBy }) => TriggeredBy === "node-update").map(({ ID }) => ID),
+      };
+    }),
+  );
+}
+
+async function makeBothStuck(stopIngress: () => Promise<void>): Promise<void> {
+  await Promise.all([stopIngress(), rejectShop()]);
+  await sleep(EVALUATED_AFTER_MS);
   await eventually(async () => {
-    const before = await writes();
-    await sleep(45_000);
-    expect(await writes()).toBe(before);
-  }, WAIT);
-  await nomad().request("/v1/client/metadata", { method: "POST", body: JSON.stringify({ Meta: { [key]: null } }) });
-  expect(await hasKey()).toBe(false);
-  await eventually(hasKey, WAIT);
+    await lab.run("nomad system gc");
+    for (const job of JOBS)
+      expect(await lab.readNomad(`/v1/job/${job}/deployments`)).not.toContainEqual(
+        expect.objectContaining({ Status: "failed" }),
+      );
+  }, SOON);
+  stuck = await jobStates();
+  report(JSON.stringify(stuck));
+  for (const { version, running } of stuck) expect(running.map(({ JobVersion }) => JobVersion)).toContain(version - 1);
+}
+
+/** Nomad collects evaluations by itself, so only new ones count. */
+async function expectJobsUnchanged(): Promise<void> {
+  const known = stuck.flatMap(({ evaluations }) => evaluations);
+  const now = (await jobStates()).map((job) => ({
+    ...job,
+    evaluations: job.evaluations.filter((id) => !known.includes(id)),
+  }));
+  expect(now).toEqual(stuck.map((job) => ({ ...job, evaluations: [] })));
+}
+
+function revert(job: string): Promise<string> {
+  return lab.run(stuck[JOBS.indexOf(job)]?.revert.replace("revert", "revert -detach") ?? "false");
+}
+
+function expectBothReverts(text: string): void {
+  report(text);
+  for (const { revert: command } of stuck) expect(text.replaceAll(/\s+/g, " ")).toContain(command);
+}
+
+/** Returns for each client its eligibility, and the kinds of IBRL's keys in its metadata. */
+async function clientStates(): Promise<string[]> {
+  type Client = { SchedulingEligibility: string; Meta: object };
+  const clients = await Promise.all([1, 2, 3, 4].map((n) => lab.readNomad<Client>(`/v1/node/$ID${n}`)));
+  return clients.map(({ SchedulingEligibility, Meta }) => {
+    const has = (prefix: string) => Object.keys(Meta).some((key) => key.startsWith(`unique.ibrl.${prefix}`));
+    return [SchedulingEligibility, ...["rank", "price_set"].filter(has)].join(" ");
+  });
+}
+
+step("a first install refuses to give a held client its volumes, and works after the revert", async () => {
+  await rejectShop();
+  await awaitDeployment("shop", "failed");
+  const refusal = await eventually(async () => {
+    const { code, stderr } = await lab.attempt(`hypercore install --dry-run ${INSTALL_FLAGS}`);
+    expect(code).toBe(1);
+    return stderr;
+  }, SOON);
+  report(refusal);
+  expect(await lab.refusal(`install ${INSTALL_FLAGS}`)).toContain(
+    "To release node-3, run `nomad job revert -namespace=default shop 0`.",
+  );
+  expect(await lab.readNomad("/v1/volumes?type=host")).toEqual([]);
+
+  await lab.run("nomad job revert -detach shop 0");
+  await lab.putDatabase("orders", "a");
+  await lab.install(INSTALL_FLAGS);
+  await lab.run("hypercore policy put near-orders --near orders");
+  ranksBefore = await lab.ranks("near-orders");
+  expect(ranksBefore).toMatch(/^51[2-4]{2}$/);
+  report("installed");
+});
+
+step("a new policy, a failover, a fault and an update of the install change neither stuck job", async () => {
+  await sleep(EVALUATED_AFTER_MS);
+  await makeBothStuck(failIngress);
+  await lab.space(3).loseIncoming(0.1);
+  await lab.putDatabase("orders", "b");
+  await lab.putDatabase("stock", "a");
+  const put = await lab.attempt("hypercore policy put near-stock --near stock");
+  expect(put.code).toBe(1);
+  expectBothReverts(put.stderr);
+  report(await lab.install("--set nomad-eligibility=on --set nomad-metadata=true"));
+
+  await lab.expectMessage(/^firing clients-held: .*ingress and shop/);
+  expectBothReverts(lab.messages().find((one) => one.startsWith("firing clients-held")) ?? "");
+  expectBothReverts(await lab.statusLine());
+  await eventually(async () => {
+    const ledger = await lab.run("consul kv get ibrl/v1/placement/dc1/eligibility");
+    expect(ledger).toMatch(/"stays-eligible".*job revert/);
+  }, MINUTES);
+  await expectJobsUnchanged();
+  expect([await lab.ranks("near-orders"), await lab.ranks("near-stock")]).toEqual([ranksBefore, "----"]);
+  expect(await clientStates()).toEqual(Array<string>(4).fill("eligible rank"));
+});
+
+step("each revert releases its job's clients, whose ranks are written within a minute", async () => {
+  await revert("ingress");
+  report("reverted ingress");
+  await eventually(async () => expect(await lab.ranks("near-stock")).toMatch(/^51-[69]$/), WITHIN_A_MINUTE);
+  report("the other clients have their ranks");
+  const { stderr, code } = await lab.attempt("hypercore policy put near-stock --near stock");
+  report(stderr);
+  expect([code, stderr]).toEqual([0, expect.stringMatching(/warning: .*To release node-3, run `nomad job revert/)]);
+  expect((await jobStates())[1]?.running).toEqual(stuck[1]?.running);
+
+  await revert("shop");
+  report("reverted shop");
+  await eventually(async () => expect(await lab.ranks("near-stock")).toMatch(/^51[2-4][69]$/), WITHIN_A_MINUTE);
+  report("node-3 has its ranks");
+  await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(/^5[2-4]1[69]$/), WITHIN_A_MINUTE);
+  await eventually(
+    async () =>
+      expect((await clientStates()).slice(1)).toEqual(
+        ["eligible", "eligible", "ineligible"].map((state) => `${state} rank price_set`),
+      ),
+    MINUTES,
+  );
+  expect(lab.messages().filter((one) => /^firing (clients-held|ranks-frozen)/.test(one))).toHaveLength(1);
+});
+
+step("the uninstall stops IBRL and revokes its tokens, and leaves the held clients to a second run", async () => {
+  await makeBothStuck(rejectIngress);
+  const clientsBefore = await clientStates();
+  const first = await lab.run("hypercore uninstall --purge --yes");
+  expectBothReverts(first.slice(first.indexOf("IBRL is stopped")));
+  await sleep(EVALUATED_AFTER_MS);
+  await expectJobsUnchanged();
+  expect(await clientStates()).toEqual(clientsBefore);
+  expect((await lab.inventory()).filter((line) => /^(jobs|acl\/policies|policy) hypercore-ibrl/.test(line))).toEqual(
+    [],
+  );
+  expect(await lab.readNomad("/v1/acl/tokens")).toHaveLength(1);
+
+  for (const job of JOBS) await revert(job);
+  await sleep(5_000);
+  const second = await lab.run("hypercore uninstall --purge --yes");
+  report(second);
+  expect(second).toContain("IBRL is removed.");
+  await eventually(async () => expect(await clientStates()).toEqual(Array<string>(4).fill("eligible")), SOON);
+  expect(await lab.readNomad("/v1/volumes?type=host")).toEqual([]);
+  expect(await lab.readNomad("/v1/vars")).toEqual([]);
 });
