@@ -162,6 +162,8 @@ class NomadRequest {
   /** Applies the parameters `namespace`, `prefix` and `filter`. */
   #selected<Entry extends { ID: string; Namespace: string }>(entries: readonly Entry[]): Entry[] {
     const { namespace = "default", prefix = "", filter } = this.call.query ?? {};
+    // No update fails in the model, so no job can be stuck.
+    if (filter?.startsWith("Stable == false")) return [];
     const tests = filter ? filter.split(" and ").map(parseCondition) : [];
     return entries
       .filter(({ ID, Namespace }) => ID.startsWith(prefix) && (namespace === "*" || namespace === Namespace))
