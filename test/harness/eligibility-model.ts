@@ -419,6 +419,7 @@ function servicesOf({ id, tags = [], checks = { http: "passing" }, services = { 
     id: `_nomad-task-${id}-group-${name}`,
     name,
     tags,
+    port: 0,
     checks: Object.entries(own),
   }));
 }

@@ -142,6 +142,8 @@ export interface NodeService {
   id: string;
   name: string;
   tags: readonly string[];
+  /** 0 if the service has no port. */
+  port: number;
 }
 
 export interface ServiceInstance {

@@ -183,6 +183,7 @@ const nodeServices = json.property(
       id: json.at("ID", json.text),
       name: json.at("Service", json.text),
       tags: json.at("Tags", json.arrayOrEmpty(json.string)),
+      port: json.at("Port", json.withDefault(json.count, 0)),
     }),
   ),
 );

@@ -9,6 +9,7 @@ import type { DeclaredService } from "../../../agents/nomad/steering/health.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { ClientCache } from "../client-cache.js";
 import type { Health, HealthOf } from "./health.js";
+import { RecentPrimaries } from "./recent-primaries.js";
 import { consulHealth, type ConsulNode, nomadHealth, type RegistryHealth } from "./registries.js";
 import { expectedTasks, taskProblem } from "./tasks.js";
 
@@ -34,9 +35,11 @@ const NOT_READ: Health = { problem: { code: "unreadable", error: "it was not rea
 
 export class HealthReader {
   readonly #clients: ClientCache;
+  readonly #primaries: RecentPrimaries;
 
   constructor(private readonly deps: HealthReaderDeps) {
     this.#clients = new ClientCache(deps);
+    this.#primaries = new RecentPrimaries(deps.clock);
   }
 
   /** Judges live allocations of one job. A failed call makes its allocation `unreadable`. Rejects only if aborted. */
@@ -56,7 +59,8 @@ export class HealthReader {
       return { problem: { code: "other-version" }, instances: undefined };
     const inTasks = taskProblem(allocation, rules, this.deps.clock.nowMs());
     const declared = [rules, ...expectedTasks(allocation, rules)].flatMap(({ services }) => services);
-    const { instances, failure, gap } = await this.#readRegistry(allocation, declared, reading);
+    const { failure, gap, ...registry } = await this.#readRegistry(allocation, declared, reading);
+    const instances = registry.instances.map((one) => this.#primaries.observe(allocation.id, one));
     return {
       // `task-settling` is good enough to end a move, so a failing check or a missing service takes precedence over it.
       problem: inTasks?.code === "task-settling" ? (failure ?? gap ?? inTasks) : (inTasks ?? failure ?? gap),

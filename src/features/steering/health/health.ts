@@ -34,6 +34,8 @@ export interface Instance {
   check?: WeakCheck | undefined;
   /** The tags in the registry, which another program can have changed. The ledger does not store them. */
   tags?: readonly string[] | undefined;
+  /** A primary's tag that the instance has had recently, but lacks now. */
+  lostTag?: string | undefined;
 }
 
 export interface WeakCheck {

@@ -27,11 +27,13 @@ export function consulHealth(
   const checks = node.checks.filter(({ serviceId }) => serviceId === "" || serviceId.startsWith(prefix));
   const instances = node.services
     .filter(({ id }) => id.startsWith(prefix))
-    .map(({ id, name, tags }) => {
+    .map(({ id, name, port }) => {
       const own = checks.filter(({ serviceId }) => serviceId === "" || serviceId === id);
       const level = Math.min(LEVEL.passing, ...own.map(levelOf));
       const worst = own.find((one) => one.status !== "passing" && levelOf(one) === level);
       const check = worst && { name: worst.name, isOfNode: worst.serviceId === "" };
+      // A program such as Patroni registers its role as a service of its own, with the same port.
+      const tags = node.services.flatMap((one) => (one.id === id || (port !== 0 && one.port === port) ? one.tags : []));
       return { key: id.slice(prefix.length), service: name, level, check, tags };
     });
   const declaredChecks = declared.flatMap((service) => service.checks);

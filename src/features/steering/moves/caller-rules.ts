@@ -32,13 +32,19 @@ export function lackOfStandIns(own: Instances, siblings: readonly Sibling[]): St
   return reasons.find(({ code }) => code === "serves-alone") ?? reasons[0];
 }
 
-/** Returns a reason if a tag marks the allocation as a primary. A tag that all siblings have too marks nothing. */
+/**
+ * Returns a reason if a tag marks the allocation as a primary. A tag that all siblings have too marks nothing, and a lost
+ * one counts until a sibling has taken it over.
+ */
 export function primaryRole(own: Instances, siblings: readonly Instances[]): StayReason | undefined {
   for (const instance of own) {
-    const isLackedBySibling = (tag: string) =>
-      siblings.some((sibling) => counterpartIn(sibling, instance, own)?.tags?.includes(tag) !== true);
-    const tag = instance.tags?.filter(isPrimaryTag).find(isLackedBySibling);
-    if (tag !== undefined) return { code: "is-primary", service: instance.service, tag };
+    const { service, tags = [], lostTag } = instance;
+    const countHolders = (tag: string) =>
+      siblings.filter((sibling) => counterpartIn(sibling, instance, own)?.tags?.includes(tag)).length;
+    const tag = tags.filter(isPrimaryTag).find((one) => countHolders(one) < siblings.length);
+    if (tag !== undefined) return { code: "is-primary", service, tag };
+    if (lostTag !== undefined && siblings.length > 0 && countHolders(lostTag) === 0)
+      return { code: "is-primary", service, tag: lostTag };
   }
   return undefined;
 }

@@ -110,6 +110,23 @@ describe.each(["consul", "nomad"])("an allocation with tags in the registry of %
   });
 });
 
+describe("a primary whose tag Nomad resets", () => {
+  const losingTag = (nextPrimary?: number): Setup => ({
+    prepare: (model) => {
+      const { allocations } = model.jobs.get("cart")!;
+      allocations[2]!.tags = ["leader"];
+      model.time.after(130_000, () =>
+        allocations.forEach((one, i) => (one.tags = i === nextPrimary ? ["leader"] : [])),
+      );
+    },
+  });
+
+  test("stays until a sibling has the tag", async () => {
+    expect(await outcome(losingTag())).toMatch(/has the tag "leader"/);
+    expect(await outcome(losingTag(0))).toBe("moves");
+  });
+});
+
 describe("a job whose update has failed", () => {
   /** The group `web` has the current version 6, and the group `batch` still runs version 4. */
   const halfUpdated = (Update: object, deployment = "failed") => ({
