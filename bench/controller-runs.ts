@@ -10,17 +10,24 @@ import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/gen
 import { generateManyJobs } from "../test/harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
+import { generatePinned } from "../test/harness/controller-runs/pinned-groups.js";
 import { generateTurnover } from "../test/harness/controller-runs/turnover.js";
 import { generateZones } from "../test/harness/controller-runs/zones.js";
 import { sum } from "../test/harness/generated-clusters/costs.js";
 import { runBench } from "./report.js";
 
-const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, full: 0, return: 0, jobs: 0 };
-const GENERATORS = { turnover: generateTurnover, spread: generateZones, full: generateFull, return: generateReturn };
+const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, full: 0, return: 0, pinned: 0, jobs: 0 };
+const GENERATORS = {
+  turnover: generateTurnover,
+  spread: generateZones,
+  full: generateFull,
+  return: generateReturn,
+  pinned: generatePinned,
+};
 
 await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
   if (Object.values(kinds).filter(Boolean).length > 1)
-    throw new Error("Choose one of --turnover, --spread, --full, --return and --jobs.");
+    throw new Error("Choose one of --turnover, --spread, --full, --return, --pinned and --jobs.");
   const { jobs } = kinds;
   const kind = (Object.keys(GENERATORS) as (keyof typeof GENERATORS)[]).find((name) => kinds[name]);
   const generate = kind === undefined ? generateScenario : GENERATORS[kind];

@@ -2,6 +2,7 @@
 import { generateFull, generateFullNearZone, generateReturn } from "../harness/controller-runs/full-clients.js";
 import { generateScenario, type Scenario } from "../harness/controller-runs/generate.js";
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
+import { generatePinned } from "../harness/controller-runs/pinned-groups.js";
 import { playScenario, type Run } from "../harness/controller-runs/play.js";
 import { generateTargetChange, playTargetChange } from "../harness/controller-runs/target-changes.js";
 import { generateTurnover } from "../harness/controller-runs/turnover.js";
@@ -28,6 +29,10 @@ test.each([...SEEDS.slice(0, 40), 912_092, 951_045, 954_005, 954_026])(
 test.each(SEEDS.slice(0, 60))("two controllers: all properties hold in run %i, with --spread", async (seed) => {
   const { violations } = await playScenario(generateZones(seed));
   expect(violations).toEqual([]);
+});
+
+test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in run %i, with pinned groups", async (seed) => {
+  expect((await playScenario(generatePinned(seed))).violations).toEqual([]);
 });
 
 test.each([

@@ -1,4 +1,4 @@
-/** Models the deployment of one version of a job. It covers all groups, and each group has its own progress deadline. */
+/** Models the deployment of one version of a job. Each group that it covers has its own progress deadline. */
 import { MINUTE_MS } from "./generate.js";
 
 const PROGRESS_DEADLINE_MS = 10 * MINUTE_MS;
@@ -7,7 +7,15 @@ export class Deployment {
   status: "running" | "paused" | "successful" | "failed" = "running";
   readonly #progress = new Map<string, { healthy: number; atMs: number }>();
 
-  constructor(readonly beganAtMs: number) {}
+  /** A deployment covers all groups, unless Nomad has opened it for one group that it cannot place. */
+  constructor(
+    readonly beganAtMs: number,
+    private readonly unplacedGroup?: string,
+  ) {}
+
+  covers(group: string): boolean {
+    return this.unplacedGroup === undefined || this.unplacedGroup === group;
+  }
 
   get isActive(): boolean {
     return this.status === "running" || this.status === "paused";
@@ -15,13 +23,15 @@ export class Deployment {
 
   /** A finished group keeps its deadline, which applies again if the group loses an allocation. */
   isPastDeadline(group: string, nowMs: number): boolean {
+    // A group's deadline begins with its first allocation.
+    if (this.unplacedGroup !== undefined) return false;
     return nowMs - (this.#progress.get(group)?.atMs ?? this.beganAtMs) > PROGRESS_DEADLINE_MS;
   }
 
   advance(groups: readonly { name: string; count: number; healthy: number }[], nowMs: number): void {
     for (const { name, healthy } of groups)
       if (healthy > (this.#progress.get(name)?.healthy ?? 0)) this.#progress.set(name, { healthy, atMs: nowMs });
-    const unfinished = groups.filter(({ count, healthy }) => healthy < count);
+    const unfinished = groups.filter(({ name, count, healthy }) => this.covers(name) && healthy < count);
     if (unfinished.length === 0) this.status = "successful";
     else if (unfinished.some(({ name }) => this.isPastDeadline(name, nowMs))) this.status = "failed";
   }

@@ -29,6 +29,8 @@ export interface GroupSpec {
   /** The value of ibrl_min_healthy. */
   minHealthy: number | undefined;
   hasDistinctHosts: boolean;
+  /** The only client that the group may use. */
+  pinnedTo?: number;
   /** False if the user has left the guard out of the blocks without the spread. */
   hasGuard?: boolean;
   /** True if the blocks are those of `policy render --spread`. */

@@ -261,7 +261,11 @@ export class ModelNomad {
     };
     this.#scheduler.replace(request, index);
     const client = this.#scheduler.nodesOf(request)[index];
-    if (client === undefined) return;
+    if (client === undefined) {
+      if (spec.pinnedTo !== undefined && !this.deployments.get(spec.job)?.isActive)
+        this.deployments.set(spec.job, new Deployment(this.timeline.nowMs, spec.name));
+      return;
+    }
     const update = { minHealthyTimeMs: spec.minHealthyTimeMs, healthyDeadlineMs: UPDATE_DEADLINE_MS };
     const allocation = new Allocation({
       id: uuid("a", this.allocations.length + 1),
@@ -293,7 +297,8 @@ export class ModelNomad {
 
   #request(group: ModelGroup): Job {
     const taken = group.spec.hasDistinctHosts ? this.live(group).map(({ placed }) => placed.client) : [];
-    const nodes = new Set([...this.clients.keys()].filter((client) => !taken.includes(client)));
+    const allowed = group.spec.pinnedTo === undefined ? [...this.clients.keys()] : [group.spec.pinnedTo];
+    const nodes = new Set(allowed.filter((client) => !taken.includes(client)));
     const { name: id, hasSpread, hasGuard } = group.spec;
     return {
       id,

@@ -76,8 +76,12 @@ class NomadRequest {
         return jobJson(this.#job(id), nomad);
       case "GET /v1/job/ID/deployment": {
         const job = this.#job(id);
-        const TaskGroups = Object.fromEntries(nomad.groupsOf(job).map(({ spec }) => [spec.name, {}]));
-        return { Status: nomad.deployments.get(job)?.status, TaskGroups };
+        const deployment = nomad.deployments.get(job);
+        const covered = nomad.groupsOf(job).filter(({ spec }) => deployment?.covers(spec.name));
+        return {
+          Status: deployment?.status,
+          TaskGroups: Object.fromEntries(covered.map(({ spec }) => [spec.name, {}])),
+        };
       }
       case "PUT /v1/job/ID/plan":
         return this.#plan(id);

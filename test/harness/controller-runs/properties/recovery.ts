@@ -107,6 +107,7 @@ export class Recovery {
 
   #unrecoveredIn(group: ModelGroup): string[] {
     const { spec, count, version } = group;
+    if (spec.pinnedTo !== undefined) return [];
     const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
     if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
     if (!follows(group) || this.#nearClients === 0) return [];

@@ -44,7 +44,8 @@ export class Safety {
     if (!job.followsRanks && !job.leavesBadHosts) return "hits a job that has not opted in";
     if (atMs - pause.sinceMs > UNNOTICED_MS && atMs < pause.untilMs) return "ignores the operator's pause";
     const deployment = nomad.deployments.get(job);
-    if (!deployment?.isActive || atMs - deployment.beganAtMs <= UNNOTICED_MS) return undefined;
+    if (!deployment?.isActive || !deployment.covers(name) || atMs - deployment.beganAtMs <= UNNOTICED_MS)
+      return undefined;
     return deployment.isPastDeadline(name, atMs) ? "fails a deployment" : "falls into a deployment";
   }
 

@@ -1,4 +1,5 @@
 import { generateScenario, type Scenario } from "../../../harness/controller-runs/generate.js";
+import { generatePinned } from "../../../harness/controller-runs/pinned-groups.js";
 import { playScenario } from "../../../harness/controller-runs/play.js";
 import { generateZones } from "../../../harness/controller-runs/zones.js";
 
@@ -35,6 +36,12 @@ describe("two controllers in generated runs", () => {
     const { violations, crossings } = await playScenario(generateZones(4));
     expect(violations).toEqual([]);
     expect(new Set(crossings.map(({ isOutward }) => isOutward)).size).toBe(2);
+  });
+
+  test("jobs follow although one of their groups is pinned to a dead client", async () => {
+    const { violations, stops } = await playScenario(generatePinned(3));
+    expect(violations).toEqual([]);
+    expect(stops).toBeGreaterThan(1);
   });
 
   test("a seed gives the same run again", async () => {
