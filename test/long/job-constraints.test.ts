@@ -30,9 +30,17 @@ const constraint = (attribute: string, operator: string, value = "") =>
 /** Neither Debian nor conda-forge has Envoy, so the proxy only sleeps. Nomad and Consul still see a job with Connect. */
 const CONNECT = `${ANY_CNI_VERSION.join("\n")}
 network { mode = "bridge" }
+shutdown_delay = "1s"
 service {
   name = "checkout"
   port = "9090"
+  check {
+    type     = "script"
+    task     = "main"
+    command  = "/bin/true"
+    interval = "10s"
+    timeout  = "9s"
+  }
   connect {
     sidecar_service {
       disable_default_tcp_check = true

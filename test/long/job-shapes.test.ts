@@ -42,8 +42,7 @@ const SERVICES: Record<string, Shape> = {
     namespace: "shop",
     job: FOLLOW,
     group: 'network {\n port "http" {}\n}\n service {\n name = "api"\n port = "http"\n}\n scaling { max = 4 }',
-    // Without a check, each move would take two minutes.
-    task: 'service {\n name = "api-task"\n check {\n type = "script"\n command = "/bin/true"\n interval = "10s"\n timeout = "9s"\n}\n}',
+    task: 'shutdown_delay = "1s"\n service {\n name = "api-task"\n check {\n type = "script"\n command = "/bin/true"\n interval = "10s"\n timeout = "9s"\n}\n}',
   },
 };
 const BATCHES: Record<string, { lines: string; launch?: string[] }> = {

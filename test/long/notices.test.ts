@@ -82,28 +82,36 @@ async function changeLeader(): Promise<void> {
   }, MINUTES);
 }
 
-step("cluster explain warns of a missing delay, a restarting template and a namespace before any move", async () => {
-  const job = `${await lab.run("hypercore policy render near-orders --no-spread")}\n${FOLLOW_ANYWHERE}`;
-  const secret = template('{{ with nomadVar "nomad/jobs/api" }}{{ .secret }}{{ end }}', 'change_mode = "noop"');
-  const upstreams = '{{ range nomadService "api" }}{{ .ID }}{{ end }}';
-  await runJob("api", { job, task: `service {\nname = "api"\nprovider = "nomad"\n}\n${secret}` });
-  await runJob("shop", { job: `namespace = "prod"\n${job}` });
-  await runJob("front", { task: template(upstreams) });
-  expect(await explain("shop --namespace prod")).not.toContain(FOLLOWS);
-  await eventually(async () => expect(await explain()).toMatch(/prod\/shop: .*--follow-namespace prod/), MINUTES);
-  await eventually(async () => expect(await explain("api")).toContain(`${FOLLOWS}.`), MINUTES);
+step(
+  "cluster explain names a missing check and delay, a restarting template and a namespace before any move",
+  async () => {
+    const job = `${await lab.run("hypercore policy render near-orders --no-spread")}\n${FOLLOW_ANYWHERE}`;
+    const secret = template('{{ with nomadVar "nomad/jobs/api" }}{{ .secret }}{{ end }}', 'change_mode = "noop"');
+    const upstreams = '{{ range nomadService "api" }}{{ .ID }}{{ end }}';
+    await runJob("api", { job, task: `service {\nname = "api"\nprovider = "nomad"\n}\n${secret}` });
+    await runJob("shop", { job: `namespace = "prod"\n${job}` });
+    await runJob("front", { task: template(upstreams) });
+    expect(await explain("shop --namespace prod")).not.toContain(FOLLOWS);
+    await eventually(async () => expect(await explain()).toMatch(/prod\/shop: .*--follow-namespace prod/), MINUTES);
+    await eventually(async () => expect(await explain("api")).toContain("restart the job front"), MINUTES);
 
-  const [all, api, shop] = [await explain(), await explain("api"), await explain("shop --namespace prod")];
-  report([all, api, shop].join("\n"));
-  for (const text of [all, api]) expect(text).toContain('Add shutdown_delay = "10s" to the task "main"');
-  for (const text of [all, api]) expect(text).toMatch(/Warning: .*Add a check.*Note: Nomad's registry/s);
-  expect(all).toMatch(/restarts the job front, .*change_mode = "signal"/);
-  expect(shop).toContain("hypercore install --follow-namespace prod");
-  expect(shop).not.toContain(FOLLOWS);
-  await runJob("front", { task: template(upstreams, 'change_mode = "signal"\nchange_signal = "SIGCONT"') });
-  expect(await explain()).not.toContain("front");
-  await lab.run("nomad job stop -detach -purge front");
-});
+    const [all, api, shop] = [await explain(), await explain("api"), await explain("shop --namespace prod")];
+    report([all, api, shop].join("\n"));
+    for (const text of [all, api]) {
+      expect(text).toMatch(/Running allocations are not moved\. .*Add a check/);
+      expect(text).toContain('Add shutdown_delay = "10s" to the task "main"');
+      expect(text).toMatch(/restart the job front, .*change_mode = "signal"/);
+    }
+    expect(shop).toContain("hypercore install --follow-namespace prod");
+    expect(shop).not.toContain(FOLLOWS);
+    await runJob("front", { task: template(upstreams, 'change_mode = "signal"\nchange_signal = "SIGCONT"') });
+    expect(await explain()).not.toContain("front");
+    await lab.run("nomad job stop -detach -purge front");
+    // A group without a service needs neither a check nor a delay.
+    await runJob("api", { job, task: secret });
+    await eventually(async () => expect(await explain("api")).toContain(`${FOLLOWS}.`), MINUTES);
+  },
+);
 
 step("a failed replacement, frozen ranks and a new client each send one message with the fix", async () => {
   expect(await lab.statusLine()).not.toContain("node-5");
