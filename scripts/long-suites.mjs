@@ -280,6 +280,15 @@ export const LONG_SUITES = [
     tests: long("first-policy"),
   },
   {
+    name: "primaries",
+    purpose:
+      "Takes a database whose replicas only warn through an outage, a second host and a failover, with its message. " +
+      "It also disconnects the client of a service in Nomad's registry.",
+    needs: ["root", "micromamba"],
+    minutes: 14,
+    tests: long("primaries"),
+  },
+  {
     name: "dry-run",
     purpose:
       "Follows the manual's recipe for Redis with Sentinel, and compares a job in a dry run with a following twin " +

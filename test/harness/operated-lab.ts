@@ -43,11 +43,14 @@ export class OperatedLab extends InstallLab {
     for (const index of [2, 3]) await this.space(index).delay(this.space(1), 20);
   }
 
-  /** Returns each message that the webhook has got, as its status, its kind and its text on one line. */
+  /** Returns each message about a problem that the webhook has got, as its status, its kind and its text on one line. */
   messages(): string[] {
-    return this.webhook
-      .messages()
-      .map(({ status, finding, text }) => `${status} ${finding?.kind}: ${text.replaceAll("\n", " ")}`);
+    return this.#lines().filter((line) => !line.startsWith("info"));
+  }
+
+  /** Returns the messages about failovers, in the same form. */
+  infos(): string[] {
+    return this.#lines().filter((line) => line.startsWith("info"));
   }
 
   forgetMessages(): void {
@@ -98,6 +101,12 @@ export class OperatedLab extends InstallLab {
       `consul acl policy create -name test-${name} -rules @${name}.hcl > /dev/null`,
       `consul acl token create -policy-name test-${name} -format json | jq -j .SecretID`,
     );
+  }
+
+  #lines(): string[] {
+    return this.webhook
+      .messages()
+      .map(({ status, finding, text }) => `${status} ${finding?.kind}: ${text.replaceAll("\n", " ")}`);
   }
 
   async #putCatalog(action: string, body: object): Promise<void> {

@@ -193,7 +193,7 @@ safetyCheck("has failed no request", async () => {
 step("changes no zone and reports no database host because of busy CPUs", async () => {
   const ranks = await histories;
   report(`Messages: ${JSON.stringify(messages())}`);
-  expect(messages().filter((text) => /node-[67]/.test(text))).toEqual([]);
+  expect(messages().filter((text) => /^(?!INFO).*node-[67]/s.test(text))).toEqual([]);
   const oneFailover = [first, second].map((zone): unknown => expect.stringMatching(BEST_IN[zone]));
   expect(ranks).toEqual([oneFailover, oneFailover]);
 });

@@ -151,10 +151,8 @@ step("after Sentinel's failover, the dry run records the move that its twin make
       return first as LedgerAction;
     }, WAIT);
   const [move, record] = [await firstMoveOf("twin"), await firstMoveOf("dry")];
-  expect(await shown(printedBlock("follow-ranks.md", "sh", "--since 7d"))).toContain(
-    "would move work to a better rank",
-  );
-  const causeOf = ({ reason }: LedgerAction) => reason.replace(/^.*group web\. /, "");
+  expect(await shown(printedBlock("follow-ranks.md", "sh", "--since 7d"))).toContain("would move an allocation");
+  const causeOf = ({ reason }: LedgerAction) => reason.replaceAll(/^.*group web\. | The replacement landed.*/g, "");
   expect([move, record]).toMatchObject([
     { node: "node-2", what: "followed", isDryRun: false },
     { node: "node-2", what: "followed", isDryRun: true },

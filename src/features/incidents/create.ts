@@ -9,6 +9,7 @@ import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { incidentCalls } from "./calls.js";
 import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
+import { FailoverMessages } from "./notify/failover-messages.js";
 import { FailureNotices } from "./notify/failure-notices.js";
 import { NoticeFile } from "./notify/notice-file.js";
 import { Notifier } from "./notify/notifier.js";
@@ -158,6 +159,9 @@ export function createIncidents(
       "own failures":
         notifier &&
         onTick(clock, intervalMs, failuresRound(core, notifier), { onResult: logResult("consul own failures") }),
+      "failover messages":
+        notifier &&
+        onTick(clock, intervalMs, failoversRound(core, notifier), { onResult: logResult("consul failovers") }),
       notifications: (signal) => notifier?.run(signal),
     },
   };
@@ -174,6 +178,16 @@ function failuresRound(core: Core, notifier: Notifier): () => Promise<void> {
     clock,
   });
   return () => notices.round();
+}
+
+function failoversRound({ agents, self, runtime }: Core, notifier: Notifier): (signal: AbortSignal) => Promise<void> {
+  const messages = new FailoverMessages({
+    consul: agents.consul,
+    notifier,
+    sender: () => self.nodeRef,
+    clock: runtime.clock,
+  });
+  return (signal) => messages.round(signal);
 }
 
 async function readCatalog({ self, watch, agents }: Core) {

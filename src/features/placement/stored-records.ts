@@ -18,6 +18,7 @@ import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../.
 import { isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
 import { PAUSES_PREFIX } from "./leader/pause.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
+import { isFailoversKey } from "./targets/stored-failovers.js";
 
 export interface StoredDocument {
   name: string;
@@ -36,7 +37,7 @@ export interface StoredRecords {
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
   /**
    * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, the
-   * leader lock while it is held, and the pause. Each of them can be missing.
+   * leader lock while it is held, the targets' failovers and the pause. Each of them can be missing.
    */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
@@ -103,7 +104,12 @@ export function storedRecordsInConsul(
       return lists.read(id, readNode, signal);
     },
     eligibility: async (options) => [
-      ...(await list(LEDGERS_PREFIX, options, "", (key) => isLedgerKey(key) || isLeaderLockKey(key))),
+      ...(await list(
+        LEDGERS_PREFIX,
+        options,
+        "",
+        (key) => isLedgerKey(key) || isLeaderLockKey(key) || isFailoversKey(key),
+      )),
       // A token with narrower rules than a reader's can lack the pause.
       ...((await undefinedOnError("permission", list(PAUSES_PREFIX, options))) ?? []),
     ],

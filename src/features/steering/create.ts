@@ -3,6 +3,7 @@ import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/v
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
+import { policiesOf } from "./follow/follow-rules.js";
 import { RankFollower } from "./follow/rank-follower.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./round/node-conditions.js";
@@ -88,6 +89,10 @@ export function createSteering(core: Core, placement: Placement): Steering {
     guard,
     mode: settings.eligibility,
     follower: settings.rankedPolicies.length > 0 ? follower : undefined,
+    standingOf: (clientId, group) => {
+      const client = ranks.current()?.find(({ id }) => id === clientId);
+      return { node: client?.node, rank: client?.ranks.get(policiesOf(group)[0] ?? "") };
+    },
     consul,
     nomad: nomad.steering,
     health,

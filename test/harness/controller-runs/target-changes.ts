@@ -97,6 +97,8 @@ export async function playTargetChange(change: TargetChange) {
       ranksAfterMs: sinceFailover(seen.ranksAtMs),
       firstStopAfterMs: sinceFailover(seen.firstStopAtMs),
       timeline: timeline.lines,
+      /** For reading what the leader has stored. */
+      consul: world.consul.api(world.consul.agents[0]!),
     };
   } finally {
     for (const { process } of controllers) process?.kill();

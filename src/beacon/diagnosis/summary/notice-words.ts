@@ -32,6 +32,12 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     fix: "Run `hypercore cluster explain` to see what blocks each job. If a permission was removed, `hypercore install` restores it.",
     resolvedText: "Unreadable health checks or refused API calls no longer keep IBRL from moving allocations.",
   }),
+  "job-stranded": ({ names, count, oldest, since, reason }) => ({
+    text: `${count === 1 ? "1 job stays" : `${count} jobs stay`} on a faulty client, or far from the policy's target: ${names}.`,
+    proof: `An allocation of ${oldest} has been unable to move ${since}. ${asSentence(reason)}`,
+    fix: "Run `hypercore cluster explain` to see what holds each job back. Make room on the better clients, or change the job.",
+    resolvedText: "No job is held on a faulty client or far from its target any more.",
+  }),
   "ranks-frozen": ({ names, count, oldest, since, reason }) => ({
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
     proof: `The placement leader has been unable to rank the clients for ${oldest} ${since}: ${asSentence(reason)}`,

@@ -65,7 +65,8 @@ function noticeFailure(notice: SignedNotice & { kind: NoticeKind }, nowMs: numbe
     sinceMs,
     reason,
   });
-  return { id: kind, kind, nodes: kind === "clients-waiting" || kind === "sidecar-missing" ? first : [], ...words };
+  const nodes = kind === "clients-waiting" || kind === "sidecar-missing" ? first : [];
+  return { id: kind, kind: kind === "job-stranded" ? "move-blocked" : kind, nodes, ...words };
 }
 
 function noLeaderFailure(

@@ -14,7 +14,7 @@ import {
 } from "../../../base/fields.js";
 
 const MAX_NAMES = 3;
-/** The limit leaves room for the kinds and causes of later releases, which a reader ignores. */
+/** A reader ignores unknown kinds and causes, but refuses a record with more entries. NOTICE_KINDS uses them all. */
 const MAX_KINDS = 8;
 export const MAX_EVICTING_JOBS = 5;
 
@@ -29,6 +29,8 @@ export function firstNamesOf(names: readonly string[]): RecordOf<typeof namesFie
 export const NOTICE_KINDS = [
   "replacement-failed",
   "move-blocked",
+  // Users see this as a second `move-blocked`. Release 0.13 words that kind as a matter of permissions.
+  "job-stranded",
   "ranks-frozen",
   "clients-held",
   "clients-waiting",

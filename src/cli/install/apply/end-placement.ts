@@ -7,6 +7,7 @@ import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { leaderProblemKey } from "../../../features/placement/leader/leader-problem.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../../features/placement/leader/pause.js";
+import { failoversKey } from "../../../features/placement/targets/stored-failovers.js";
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
 import { noticesKey } from "../../../features/steering/notices/stored-notices.js";
@@ -44,7 +45,7 @@ export async function endPlacement(
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
     if (endsRanks) {
       await forgetWrittenPolicies(consul, datacenter);
-      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, targetHistoryKey, noticesKey])
+      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, targetHistoryKey, failoversKey, noticesKey])
         await consul.kvDelete(keyOf(datacenter));
     }
     if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);

@@ -38,7 +38,7 @@ export interface Sender {
 export interface Message {
   schemaVersion: 1;
   id: string;
-  status: MessageStatus | "test";
+  status: MessageStatus | "info" | "test";
   datacenter: string | null;
   sender: string;
   finding: object | null;
@@ -211,6 +211,24 @@ export function failureMessage(
   const finding = { kind, scope: nodes.length === 1 ? "host" : "cluster", level: "bad", nodes, sinceMs, text };
   const lines = [`${heading(status, from)} ${text}`, ...details.map((line) => line.replaceAll("`", ""))];
   return message({ id, status, finding }, from, lines);
+}
+
+/** Says where a target has moved, and how the jobs followed. No resolution follows. */
+export function failoverMessage(
+  { id, nodes, sinceMs }: Pick<OpenNotice, "id" | "nodes" | "sinceMs">,
+  [text, ...details]: readonly [string, ...string[]],
+  from: Sender,
+  nowMs: number,
+): Message {
+  return message(
+    { id, status: "info", finding: { kind: "failover", scope: "cluster", level: "good", nodes, sinceMs, text } },
+    from,
+    [
+      `${heading("info", from)} ${text}`,
+      ...details.map((line) => line.replaceAll("`", "")),
+      `It began at ${formatUtcTime(sinceMs, nowMs)} UTC. ${DETAILS}`,
+    ],
+  );
 }
 
 /** Says that the sender cannot use Consul, and so cannot report faults, or that it can again. */

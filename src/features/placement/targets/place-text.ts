@@ -13,7 +13,7 @@ export function placeTexts(targets: readonly Target[] = []): string[] {
   });
 }
 
-function placeText({ node, host = node, address, zone, how, standIns }: Place): string {
+export function placeText({ node, host = node, address, zone, how, standIns }: Place): string {
   const onHost = address === undefined || address === host ? `on ${host}` : `on ${host} (${address})`;
   switch (how) {
     case "sidecar":

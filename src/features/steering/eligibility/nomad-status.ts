@@ -1,7 +1,13 @@
 /** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isLeaderLockKey, parseLeaderLock } from "../../placement/leader/leader-lock.js";
-import { actionsOf, parseLedger } from "../ledger.js";
+import {
+  type Failover,
+  failoverLines,
+  isFailoversKey,
+  parseFailovers,
+} from "../../placement/targets/stored-failovers.js";
+import { actionsOf, type LedgerAction, parseLedger } from "../ledger.js";
 import type { NomadStatus } from "./nomad-status-fields.js";
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 
@@ -11,6 +17,7 @@ export type NomadReport = ReturnType<typeof nomadReportOf>;
 export function nomadReportOf(documents: readonly StoredDocument[]) {
   const ledgers = documents.filter(({ name }) => isLedgerKey(name)).map(({ name, value }) => parseLedger(name, value));
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const failovers = documents.filter(({ name }) => isFailoversKey(name)).flatMap(({ value }) => parseFailovers(value));
   const leader = lock && parseLeaderLock(lock.value);
   const ineligible = ledgers
     .flatMap(({ notes }) => notes.filter(({ phase }) => phase === "ineligible"))
@@ -22,6 +29,14 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
   return {
     status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
     /** The oldest action comes first. */
-    actions: ledgers.flatMap((ledger) => actionsOf(ledger, ledger.following?.dryRuns)),
+    actions: ledgers
+      .flatMap((ledger) => actionsOf(ledger, ledger.following?.dryRuns))
+      .concat(failovers.map(failoverAction))
+      .sort((a, b) => a.atMs - b.atMs),
   };
+}
+
+function failoverAction(failover: Failover): LedgerAction {
+  const { sinceMs: atMs, node } = failover;
+  return { atMs, node, what: "failover", reason: failoverLines(failover).join(" "), isDryRun: false };
 }

@@ -18,6 +18,8 @@ export interface MoveSearch {
 /** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
 export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailure" | "following"> {
   actions?: LedgerAction[];
+  /** A sentence that says where the replacement is, for the move that ends or makes way in this step. */
+  landing?: string | undefined;
   /** The allocation of `move` is to be stopped. That was safe at the monotonic time `readAtMs`. */
   stop?: { readAtMs: number };
 }
@@ -30,6 +32,24 @@ export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction 
 }
 
 export type NamedAllocation = JobName & { group: string; allocationId: string };
+
+export interface ClientStanding {
+  node?: string | undefined;
+  rank?: number | undefined;
+}
+
+export function landingText(clientName: string, { node = clientName, rank }: ClientStanding = {}): string {
+  return `The replacement landed on ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
+}
+
+/** Completes the action of the ledger's move, which was recorded at the stop. */
+export function withLanding(ledger: Ledger, landing: string | undefined): Ledger {
+  if (landing === undefined) return ledger;
+  const isOfMove = ({ allocationId, isDryRun }: LedgerAction) =>
+    !isDryRun && allocationId === ledger.move?.allocationId;
+  const actions = ledger.actions.map((one) => (isOfMove(one) ? { ...one, reason: `${one.reason} ${landing}` } : one));
+  return { ...ledger, actions };
+}
 
 export function allocationText(allocation: NamedAllocation): string {
   return `Allocation ${allocation.allocationId.slice(0, 8)} of job ${jobText(allocation)}, group ${allocation.group}.`;

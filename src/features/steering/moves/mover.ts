@@ -8,12 +8,12 @@ import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import type { MoveLimit } from "./move-limit.js";
-import { allocationText, type MoveSearch, type MoveStep } from "./move-step.js";
-import { MoveTracker } from "./move-tracker.js";
+import { allocationText, type MoveSearch, type MoveStep, withLanding } from "./move-step.js";
+import { MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
 
-export interface MoverDeps extends EvacuatorDeps {
+export interface MoverDeps extends EvacuatorDeps, Pick<MoveTrackerDeps, "standingOf"> {
   /** The follower is absent without --nomad-policies. */
   follower?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
@@ -37,8 +37,8 @@ export class Mover {
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
   async step(round: Round): Promise<boolean> {
-    const { move, actions, stop, ...parts } = await this.#nextStep(round);
-    const result = await round.write({ ...round.ledger, ...parts, move }, actions);
+    const { move, actions, landing, stop, ...parts } = await this.#nextStep(round);
+    const result = await round.write({ ...withLanding(round.ledger, landing), ...parts, move }, actions);
     if (result !== "written") return result === "conflict";
     if (parts.lastFailure !== undefined)
       this.deps.logger.warn(

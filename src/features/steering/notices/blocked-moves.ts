@@ -1,4 +1,4 @@
-/** Tracks the jobs whose moves unreadable health or a refused call blocks. README.md says what ends an entry. */
+/** Tracks the jobs whose moves are blocked for one kind of reason. README.md says what ends an entry. */
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { groupByKey } from "../../../base/group-by.js";
@@ -28,20 +28,27 @@ export class BlockedMoves {
   /** The monotonic time since which the leader has found a job unblocked, by jobKey(). */
   #unblockedSinceMs = new Map<string, number>();
 
-  constructor(private readonly deps: BlockedMovesDeps) {}
+  constructor(
+    private readonly deps: BlockedMovesDeps,
+    private readonly isBlocked: (stay: Stay) => boolean,
+  ) {}
 
   async review(before: readonly BlockedMove[], stays: readonly Stay[], ledger: Ledger, signal: AbortSignal) {
     const { clock } = this.deps;
     const entries = new Map(before.map((entry) => [jobKey(entry), entry]));
     const staysByJob = groupByKey(stays, jobKey);
     for (const [key, ofJob] of staysByJob) {
-      const blocked = ofJob.find(isBlocked);
+      const known = entries.get(key);
+      const same = ofJob.find(({ allocationId }) => allocationId === known?.allocationId);
+      // The wait begins again after a pause, or if the allocation has moved.
+      if (known?.isDue === false && (same === undefined || same.reason.code === "paused")) entries.delete(key);
+      const blocked = [same ?? [], ofJob].flat().find(this.isBlocked);
       if (blocked !== undefined) entries.set(key, entryFor(blocked, entries.get(key), clock.nowMs()));
     }
 
     const unblockedSinceMs = new Map<string, number>();
     for (const [key, entry] of entries) {
-      if (staysByJob.get(key)?.some((stay) => isBlocked(stay) || classOf(stay.reason.code) === "transient")) continue;
+      if (staysByJob.get(key)?.some((stay) => this.isBlocked(stay) || hidesOtherReasons(stay))) continue;
       const state = await this.#stateOf(entry, ledger, signal);
       if (state === "unknown") continue;
       const sinceMs = this.#unblockedSinceMs.get(key) ?? clock.monoMs();
@@ -68,8 +75,18 @@ export class BlockedMoves {
   }
 }
 
-function isBlocked({ reason }: Stay): boolean {
+/** The leader cannot read the group's health, or Nomad refuses a call. */
+export function isRefused({ reason }: Stay): boolean {
   return classOf(reason.code) === "blocked";
+}
+
+/** The leader can work, but the allocation stays until a person makes room, or changes or repairs its job. */
+export function isStranded({ reason: { code } }: Stay): boolean {
+  return (classOf(code) === "obstacle" || classOf(code) === "jobFile") && code !== "opted-out";
+}
+
+function hidesOtherReasons(stay: Stay): boolean {
+  return isRefused(stay) || classOf(stay.reason.code) === "transient";
 }
 
 function entryFor({ namespace, jobId, allocationId, reason }: Stay, known: BlockedMove | undefined, nowMs: number) {

@@ -1,4 +1,4 @@
-/** Builds the loops in which the leader finds what needs a person, and publishes it. */
+/** Builds the loops in which the leader finds what people should hear about, and publishes it. */
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { Core } from "../../../feature.js";
 import { type Loops, onTick } from "../../../runtime/loops.js";
@@ -7,9 +7,12 @@ import type { RankFollower } from "../follow/rank-follower.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { MoveTracker } from "../moves/move-tracker.js";
 import { countByReason } from "../moves/stay.js";
+import { RANK } from "../ranks/rank.js";
 import type { RankKeeper } from "../ranks/rank-keeper.js";
 import type { RoundLoop } from "../round-loop.js";
 import type { UpdateGuard } from "../update-guard.js";
+import { Failovers } from "./failovers.js";
+import { isMisplaced } from "./follow-progress.js";
 import { LostPolicies } from "./lost-policies.js";
 import { NamespacePermissions } from "./namespace-permissions.js";
 import { NoticeKeeper } from "./notice-keeper.js";
@@ -17,8 +20,8 @@ import { NoticeKeeper } from "./notice-keeper.js";
 const INTERVAL_MS = 20_000;
 
 export interface SteeringParts {
-  ranks: Pick<RankKeeper, "status" | "inventory">;
-  follower: Pick<RankFollower, "jobs" | "limit">;
+  ranks: Pick<RankKeeper, "status" | "inventory" | "current" | "targetOf" | "areWritesBehind">;
+  follower: Pick<RankFollower, "jobs" | "limit" | "stays">;
   rounds: Pick<RoundLoop, "stays">;
   guard: UpdateGuard;
   health: HealthReader;
@@ -31,6 +34,8 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   const { lock } = placement;
   const { clock } = runtime;
   const nomad = agents.nomad.steering;
+  const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
+  const leader = { rankStatus: () => ranks.status(), leads, stillLeads, clock };
   const keeper = new NoticeKeeper({
     consul,
     nomad,
@@ -44,10 +49,21 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
     guard,
     moveLimit: () => follower.limit.value,
     stays: () => rounds.stays,
-    rankStatus: () => ranks.status(),
-    leads,
-    stillLeads: (signal) => lock.stillHeld(signal),
-    clock,
+    misplaced: () => [
+      ...follower.stays().filter((stay) => isMisplaced(stay, ranks.targetOf(stay.policy ?? ""))),
+      // The other stays are those of evacuations.
+      ...(placement.settings.eligibility === "on" ? rounds.stays.filter(({ goal }) => goal === undefined) : []),
+    ],
+    ...leader,
+  });
+  const failovers = new Failovers({
+    consul,
+    follower,
+    targetOf: (policy) => ranks.targetOf(policy),
+    areRanksShown: (policy) =>
+      !ranks.areWritesBehind() &&
+      (ranks.current() ?? []).some((one) => !one.held && one.ranks.get(policy) === RANK.best),
+    ...leader,
   });
   const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
   const permissions = new NamespacePermissions({ nomad, jobs: follower.jobs, ownNamespace, clock });
@@ -56,6 +72,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   lock.addReport(() => ({ staying: countByReason(rounds.stays), namespaces: permissions.results() }));
   return {
     notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),
+    failovers: onTick(clock, INTERVAL_MS, (signal) => failovers.round(signal), consulHealth.health("consul failovers")),
     "namespace permissions": onTick(clock, INTERVAL_MS, testPermissions, consulHealth.health("nomad namespaces")),
   };
 }

@@ -1,6 +1,6 @@
 /**
  * Stores in Consul KV what may need a person, and since when. The value has its own key, because the lock's value ends
- * with its leader, and a leader of release 0.9 drops what it does not know from the ledger.
+ * with its leader.
  */
 import type { CallOptions, ConsulApi } from "../../../agents/consul/api.js";
 import * as json from "../../../base/json/json-fields.js";
@@ -56,6 +56,7 @@ export type StoredNotices = RecordOf<typeof noticesFields>;
 const noticesFields = {
   failedReplacements: json.arrayOrEmpty(json.object(replacementFields)),
   blockedMoves: json.arrayOrEmpty(json.object(blockedFields)),
+  strandedJobs: json.arrayOrEmpty(json.object(blockedFields)),
   frozenRanks: json.arrayOrEmpty(json.object(frozenFields)),
   holdingJobs: json.arrayOrEmpty(json.object(holdingFields)),
   /** The policies whose ranks have been current at some time. */
@@ -84,10 +85,11 @@ export function seenNow(before: Timing | undefined, waitMs: number, nowMs: numbe
 
 /** Returns one notice for each kind that has a due entry, in a form that a signed record can hold. */
 export function dueNotices(notices: StoredNotices): SignedNotice[] {
-  const { failedReplacements, blockedMoves, frozenRanks, holdingJobs } = notices;
+  const { failedReplacements, blockedMoves, strandedJobs, frozenRanks, holdingJobs } = notices;
   return [
     ...summarize("replacement-failed", failedReplacements, jobText),
     ...summarize("move-blocked", blockedMoves, jobText),
+    ...summarize("job-stranded", strandedJobs, jobText),
     ...summarize("ranks-frozen", frozenRanks, ({ policy }) => policy),
     ...summarize("clients-held", holdingJobs, jobText).map((notice) => ({
       ...notice,

@@ -4,6 +4,7 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import type { Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { amongOf, type ClientValues } from "../../../policy/file/among.js";
+import { hasTarget } from "../../../policy/file/policy.js";
 import { isDnsName } from "../../../policy/file/service-selector.js";
 import type { Instances } from "../../placement/targets/instance.js";
 import { locateTargets } from "../../placement/targets/locate.js";
@@ -43,6 +44,7 @@ export interface RoundView {
 export class PolicyRanks {
   readonly held: HeldRanks;
   #isTargetMissing = false;
+  #isNear = false;
   #dnsName: TargetState["dnsName"];
   #outsiders: ReadonlySet<string> = new Set();
   /** Nomad has not yet shown these clients' ranks by this version of the policy. */
@@ -64,7 +66,7 @@ export class PolicyRanks {
   /** Returns undefined while the target is missing, or has a second primary. */
   target(monoMs: number): TargetState | undefined {
     if (this.#isTargetMissing) return undefined;
-    return { ...this.moves.state(monoMs), ...(this.#dnsName && { dnsName: this.#dnsName }) };
+    return { ...this.moves.state(monoMs), isNear: this.#isNear, ...(this.#dnsName && { dnsName: this.#dnsName }) };
   }
 
   /**
@@ -131,6 +133,7 @@ export class PolicyRanks {
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
     // Failovers are detected from the registered instances. Their locations would also change with the measurements.
     const isFailover = this.moves.observe(instances, atMs, nowMs);
+    this.#isNear = hasTarget(policies.spawn.policy);
     this.#dnsName = dnsNameOf(instances);
     held.update(round, standingsOf(decision, warned), isFailover);
     const ofTargets = targets.flatMap((target) => target.warnings);

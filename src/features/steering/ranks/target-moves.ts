@@ -19,8 +19,12 @@ export interface TargetState {
   id: string | undefined;
   /** The target has just moved, and does not do so often. */
   isFollowedQuickly: boolean;
+  /** The service that moved last, and the Unix time of that. */
+  lastMove?: { selector: string; atMs: number };
   /** The target is flapping, and will have rested at this Unix time unless it moves again. */
   flapsUntilMs?: number;
+  /** True if the policy keeps work near its target, unlike one that only compares prices. */
+  isNear?: boolean;
   /** Present if the target is a DNS name. It is changing if a recent answer was in another zone than the ranks assume. */
   dnsName?: { isChanging: boolean };
 }
@@ -35,6 +39,8 @@ export const storedMoves = json.object({
   targets: json.array(json.object({ selector: json.text, places: json.array(place) })),
   /** The Unix times of the last moves, oldest first. */
   movedAtMs: json.array(json.time),
+  /** The selector of the service that moved last. Release 0.13 does not store it. */
+  moved: json.optional(json.text),
   /** True if the target was flapping at its last move. */
   wasFlapping: json.boolean,
 });
@@ -45,6 +51,7 @@ export class TargetMoves {
   #id: string | undefined;
   /** The last move, and the latest ones in the half hour before it. */
   #moves: readonly { monoMs: number; unixMs: number }[] = [];
+  #moved: string | undefined;
   #wasFlapping = false;
 
   /**
@@ -62,9 +69,11 @@ export class TargetMoves {
     this.#placesBySelector = new Map(
       observed.map(({ selector, places, kept }) => [selector, kept?.length ? kept : places]),
     );
-    const hasMoved = observed.some(({ kept }) => kept?.length === 0);
-    if (hasMoved || observed.some(({ kept }) => kept === undefined)) this.#id = hashOf(this.#placesBySelector);
-    if (!hasMoved) return false;
+    const moved = observed.find(({ kept }) => kept?.length === 0)?.selector;
+    if (moved !== undefined || observed.some(({ kept }) => kept === undefined))
+      this.#id = hashOf(this.#placesBySelector);
+    if (moved === undefined) return false;
+    this.#moved = moved;
     const recent = this.#moves.filter((move) => monoMs - move.monoMs < QUICK_MOVES.withinMs).slice(-QUICK_MOVES.limit);
     this.#wasFlapping = recent.length === QUICK_MOVES.limit || this.state(monoMs).flapsUntilMs !== undefined;
     this.#moves = [...recent, { monoMs, unixMs: nowMs }];
@@ -73,9 +82,10 @@ export class TargetMoves {
 
   state(monoMs: number): TargetState {
     const last = this.#moves.at(-1) ?? { monoMs: -Infinity, unixMs: 0 };
+    const known = { id: this.#id, ...(this.#moved && { lastMove: { selector: this.#moved, atMs: last.unixMs } }) };
     if (this.#wasFlapping && monoMs - last.monoMs < REST_MS)
-      return { id: this.#id, isFollowedQuickly: false, flapsUntilMs: last.unixMs + REST_MS };
-    return { id: this.#id, isFollowedQuickly: monoMs - last.monoMs < QUICK_FOR_MS };
+      return { ...known, isFollowedQuickly: false, flapsUntilMs: last.unixMs + REST_MS };
+    return { ...known, isFollowedQuickly: monoMs - last.monoMs < QUICK_FOR_MS };
   }
 
   /** Returns the nodes on which the target has been since its last move, or undefined if it was never seen. */
@@ -90,15 +100,22 @@ export class TargetMoves {
       .filter(({ places }) => places.length <= MAX_STORED_PLACES);
     if (this.#id === undefined || targets.length === 0) return undefined;
     const movedAtMs = this.#moves.map(({ unixMs }) => unixMs);
-    return { id: this.#id, targets, movedAtMs, wasFlapping: this.#wasFlapping };
+    return {
+      id: this.#id,
+      targets,
+      movedAtMs,
+      ...(this.#moved && { moved: this.#moved }),
+      wasFlapping: this.#wasFlapping,
+    };
   }
 
   /** Continues from an earlier leader's observations. A time in the future comes from a wrong clock, and is ignored. */
-  restore({ id, targets, movedAtMs, wasFlapping }: StoredMoves, monoMs: number, nowMs: number): void {
+  restore({ id, targets, movedAtMs, moved, wasFlapping }: StoredMoves, monoMs: number, nowMs: number): void {
     const past = movedAtMs.filter((unixMs) => unixMs <= nowMs);
     this.#id = id;
     this.#placesBySelector = new Map(targets.map(({ selector, places }) => [selector, places]));
     this.#moves = past.map((unixMs) => ({ unixMs, monoMs: monoMs - (nowMs - unixMs) }));
+    this.#moved = past.length === movedAtMs.length ? moved : undefined;
     this.#wasFlapping = wasFlapping && past.length === movedAtMs.length;
   }
 }

@@ -32,11 +32,16 @@ const UNREADABLE: StayReason = {
   node: "node-2",
   problem: { code: "unreadable", error: "no" },
 };
+const NO_ROOM: StayReason = { code: "no-room", obstacles: [] };
 const FROZEN = { ranks: [{ policy: "near", problem: "no instance" }] };
 const SPLIT = { ranks: [{ policy: "near", problem: "two hosts", hasSecondPrimary: true }] };
 
 interface World {
   stay?: StayReason;
+  /** The allocation of `stay`, if it is not the first. */
+  allocationId?: string;
+  /** True if the allocation is on a faulty client, or far from its target. */
+  isMisplaced?: boolean;
   replacing?: AllocationMove[];
   ranks?: { policy: string; problem?: string; hasSecondPrimary?: boolean; isHeld?: boolean }[];
   lost?: string[];
@@ -53,10 +58,21 @@ function cluster() {
   /** Lets a new leader work for this long, and returns the notices that are due then. */
   const lead = async (
     minutes: number,
-    { stay, replacing, ranks = [{ policy: "near" }], lost = [], stuck = [], waiting = [], isNomadDown }: World = {},
+    {
+      stay,
+      allocationId = "api-0",
+      isMisplaced,
+      replacing,
+      ranks = [{ policy: "near" }],
+      lost = [],
+      stuck = [],
+      waiting = [],
+      isNomadDown,
+    }: World = {},
   ) => {
     await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
     const nomad = isNomadDown ? { job: unreachable, allocations: unreachable, client: unreachable } : model.nomad();
+    const stays = stay === undefined ? [] : [{ reason: stay, ...ALLOCATION, allocationId }];
     const keeper = new NoticeKeeper({
       consul,
       nomad,
@@ -72,7 +88,8 @@ function cluster() {
           ),
         stuckJobs: isNomadDown ? unreachable : async () => stuck,
       },
-      stays: () => (stay === undefined ? [] : [{ reason: stay, ...ALLOCATION }]),
+      stays: () => stays,
+      misplaced: () => (isMisplaced ? stays : []),
       rankStatus: () => ranks.map((one) => ({ warnings: [], ...one })),
       leads: () => "dc1",
       stillLeads: async () => true,
@@ -165,12 +182,33 @@ describe("NoticeKeeper", () => {
 
   test.each<[string, World]>([
     ["is on a best node again", {}],
-    ["stays for another lasting reason", { stay: { code: "no-room", obstacles: [] } }],
+    ["stays for another lasting reason", { stay: NO_ROOM }],
   ])("ends a blocked move whose allocation %s", async (_, world) => {
     const { lead } = cluster();
     expect(await lead(31, { stay: REFUSED })).toEqual(["move-blocked api"]);
     expect(await lead(4, world)).toEqual(["move-blocked api"]);
     expect(await lead(6, world)).toEqual([]);
+  });
+
+  test.each<StayReason>([NO_ROOM, { code: "too-many-misses", moves: 3 }, { code: "no-check" }])(
+    "reports a misplaced allocation with $code after half an hour, and a refusal beside it",
+    async (stay) => {
+      const { lead } = cluster();
+      expect(await lead(29, { stay, isMisplaced: true })).toEqual([]);
+      expect(await lead(2, { stay, isMisplaced: true })).toEqual(["job-stranded api"]);
+      expect(await lead(31, { stay: REFUSED, isMisplaced: true })).toEqual(["move-blocked api", "job-stranded api"]);
+      // The stays of an uneven spread do not keep the notice alive.
+      expect(await lead(6, { stay: { code: "queued" } })).toEqual(["move-blocked api"]);
+    },
+  );
+
+  test.each<[string, World]>([
+    ["a pause", { stay: { code: "paused" } }],
+    ["a move of the allocation", { stay: NO_ROOM, allocationId: "api-1" }],
+  ])("counts the half hour anew after %s", async (_, between) => {
+    const { lead } = cluster();
+    for (const world of [{ stay: NO_ROOM }, between, { stay: NO_ROOM }])
+      expect(await lead(20, { ...world, isMisplaced: true })).toEqual([]);
   });
 
   test("does not report a single refusal that a long pause follows", async () => {

@@ -53,7 +53,8 @@ describe("TargetHistory", () => {
     const before = keeper.targetOf(NAME);
     const next = cluster.lead("near-*");
     await ranksAfterSeconds(60);
-    expect([next.targetOf(NAME), countWrites()]).toEqual([{ id: before?.id, isFollowedQuickly: true }, 2]);
+    expect([next.targetOf(NAME), countWrites()]).toEqual([before, 2]);
+    expect(before).toMatchObject({ isFollowedQuickly: true, lastMove: { selector: "postgres[tag=primary]" } });
   });
 
   test("counts the failovers under all leaders towards flapping", async () => {

@@ -51,7 +51,9 @@ describe("TargetMoves", () => {
     const [first, next] = [new TargetMoves(), new TargetMoves()];
     for (const at of [0, ...failovers]) first.observe(on(`node-${at}`), at * MINUTE_MS + 777, at * MINUTE_MS);
     next.restore(first.toStored()!, 5, minute * MINUTE_MS);
-    expect(next.state(5)).toEqual({ id: first.state(0).id, ...expected });
+    const lastMs = Math.max(0, ...failovers.filter((at) => at <= minute)) * MINUTE_MS;
+    const lastMove = lastMs === 0 ? undefined : { selector: "db", atMs: lastMs };
+    expect(next.state(5)).toEqual({ id: first.state(0).id, lastMove, ...expected });
   });
 
   test("stores nothing of a service on many hosts", () => {

@@ -1,0 +1,86 @@
+/** Says how far the jobs that follow some policies have come toward their target. */
+import { isRefusal } from "../../../agents/nomad/api.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { groupByKey } from "../../../base/group-by.js";
+import type { Clock } from "../../../runtime/clock.js";
+import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import type { RankFollower } from "../follow/rank-follower.js";
+import { hasTurn } from "../follow/timing-rules.js";
+import { type AllocationMove, type Ledger, seeksBetterRank } from "../ledger.js";
+import type { Stay } from "../moves/stay.js";
+import { classOf, isWellPlaced, refusesHarm, stayText } from "../moves/stay-reason.js";
+import type { TargetState } from "../ranks/target-moves.js";
+
+export interface FollowProgressDeps {
+  follower: Pick<RankFollower, "jobs" | "stays" | "limit">;
+  clock: Pick<Clock, "nowMs">;
+}
+
+export interface JobProgress extends JobName {
+  /** A job is `unchecked` while other moves keep the leader from looking at it. */
+  state: "placed" | "unchecked" | "moving" | "stuck";
+  /** The reason why a job that is `moving` or `stuck` is not in its place. */
+  reason?: string;
+}
+
+/** Returns true if the group's blocks ask for a better rank than the allocation has. An uneven spread does not count. */
+function lagsBehind({ goal, reason }: Stay): boolean {
+  return goal !== undefined && seeksBetterRank(goal) && !isWellPlaced(reason) && reason.code !== "ranks-not-preferred";
+}
+
+/** A client that is only more expensive is no reason to wake anyone. `target` is that of the stay's policy. */
+export function isMisplaced(stay: Stay, target: TargetState | undefined): boolean {
+  return lagsBehind(stay) && (stay.isOnFaultyNode === true || target?.isNear === true);
+}
+
+/** Leaves out the groups in a dry run. Rejects with NomadError if Nomad does not respond. */
+export async function readFollowProgress(
+  deps: FollowProgressDeps,
+  policies: readonly string[],
+  ledger: Ledger,
+  signal: AbortSignal,
+): Promise<JobProgress[]> {
+  const { follower } = deps;
+  const lagging = follower.stays().filter((stay) => lagsBehind(stay) && policies.includes(stay.policy ?? ""));
+  const staysByJob = groupByKey(lagging, jobKey);
+  const all: JobProgress[] = [];
+  for (const name of follower.jobs.names) {
+    try {
+      const job = await follower.jobs.get(name, [], signal);
+      const progress = progressOf(job, policies, staysByJob.get(jobKey(name)) ?? [], ledger, deps);
+      if (progress !== undefined) all.push({ ...name, ...progress });
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+    }
+  }
+  return all;
+}
+
+function progressOf(
+  job: MovableJob,
+  policies: readonly string[],
+  stays: readonly Stay[],
+  ledger: Ledger,
+  { follower, clock }: FollowProgressDeps,
+): Omit<JobProgress, keyof JobName> | undefined {
+  const nowMs = clock.nowMs();
+  const groups = [...job.groups].filter(
+    ([, group]) => group.followsRanks && policiesOf(group).some((one) => policies.includes(one)),
+  );
+  if (groups.length === 0) return undefined;
+  const isOwn = ({ group, goal, ...name }: AllocationMove) =>
+    jobKey(name) === jobKey(job) &&
+    groups.some(([one]) => one === group) &&
+    (goal === undefined || seeksBetterRank(goal));
+  if ((ledger.replacing ?? []).concat(ledger.move ?? []).some(isOwn))
+    return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
+  const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");
+  const stay = waiting ?? stays[0];
+  if (stay !== undefined) return { state: waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
+  // A group that its job file ties down has no stays, wherever it runs. One whose move would do harm has them.
+  const [tie, ...others] = groups.map(([, group]) => reasonNotToFollow(job, group));
+  if (tie !== undefined && [tie, ...others].every((one) => one !== undefined && !refusesHarm(one.code)))
+    return { state: "stuck", reason: stayText(tie, nowMs) };
+  return { state: hasTurn(job, ledger, follower.limit.value, nowMs) ? "placed" : "unchecked" };
+}

@@ -1,0 +1,61 @@
+import { FailoverMessages } from "../../../../../src/features/incidents/notify/failover-messages.js";
+import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
+import { type Failover, failoversKey } from "../../../../../src/features/placement/targets/stored-failovers.js";
+import { KvStore } from "../../../../harness/kv-store.js";
+
+const START_MS = Date.UTC(2031, 2, 9, 4, 5, 6);
+const MINUTE_MS = 60_000;
+const FOLLOWED = ["7 of 7 jobs followed within 3 min 10 s."];
+
+function failover(minute: number, lines?: string[]): Failover {
+  const atMs = START_MS + minute * MINUTE_MS;
+  const place = { selector: "ledger[tag=rw]", policies: ["near-ledger"], node: "sql-9", place: "on sql-9, in west" };
+  const outcome = lines && { outcome: { atMs: atMs + 4 * MINUTE_MS, lines } };
+  return { ...place, sinceMs: atMs, movedAtMs: atMs, count: 1, movers: [], ...outcome };
+}
+
+/** Returns a function that runs a round at this minute, and returns the messages of that round. */
+function sidecar() {
+  const consul = new KvStore();
+  const queued: Message[] = [];
+  const notifier = { isSender: true, queue: (message: Message) => void queued.push(message) };
+  let nowMs = START_MS;
+  const sender = () => ({ node: "web-4", datacenter: "eu" });
+  const messages = new FailoverMessages({ consul, notifier, sender, clock: { nowMs: () => nowMs } });
+  return async (minute: number, failovers: Failover[], isSender = true) => {
+    nowMs = START_MS + minute * MINUTE_MS;
+    notifier.isSender = isSender;
+    await consul.kvPut(failoversKey("eu"), JSON.stringify({ failovers }));
+    await messages.round(new AbortController().signal);
+    return queued.splice(0);
+  };
+}
+
+describe("FailoverMessages", () => {
+  test("sends one message when a failover has its outcome, and another ID if the primary gets there again", async () => {
+    const roundAt = sidecar();
+    expect(await roundAt(1, [failover(0)])).toEqual([]);
+    const [first, ...others] = await roundAt(4, [failover(0, FOLLOWED)]);
+    expect(others).toEqual([]);
+    expect(first).toMatchObject({ status: "info", finding: { kind: "failover", nodes: ["sql-9"], sinceMs: START_MS } });
+    expect(first?.text.split("\n")).toEqual([
+      "INFO in eu: `rw.ledger` has moved, and is now on sql-9, in west.",
+      "7 of 7 jobs followed within 3 min 10 s.",
+      "It began at 04:05:06 UTC. Details: hypercore cluster faults",
+    ]);
+    expect(await roundAt(5, [failover(0, FOLLOWED)])).toEqual([]);
+    const again = await roundAt(94, [failover(0, FOLLOWED), failover(90, FOLLOWED)]);
+    expect(again.map(({ id }) => id === first?.id)).toEqual([false]);
+  });
+
+  test("sends nothing for a target that no job follows", async () => {
+    expect(await sidecar()(4, [failover(0, [])])).toEqual([]);
+  });
+
+  test("as a new sender, sends only the outcomes from around the hand-over", async () => {
+    const roundAt = sidecar();
+    const failovers = [failover(0, FOLLOWED), failover(20, FOLLOWED)];
+    expect(await roundAt(24, failovers, false)).toEqual([]);
+    expect(await roundAt(24.5, failovers)).toMatchObject([{ finding: { sinceMs: START_MS + 20 * MINUTE_MS } }]);
+  });
+});
