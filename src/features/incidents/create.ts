@@ -161,7 +161,7 @@ export function createIncidents(
         onTick(clock, intervalMs, failuresRound(core, notifier), { onResult: logResult("consul own failures") }),
       "failover messages":
         notifier &&
-        onTick(clock, intervalMs, failoversRound(core, notifier), { onResult: logResult("consul failovers") }),
+        onTick(clock, intervalMs, failoversRound(core, notifier), { onResult: logResult("consul failover messages") }),
       notifications: (signal) => notifier?.run(signal),
     },
   };

@@ -1,6 +1,7 @@
 /** Lets the placement leader keep the stored notices up to date. The watchdog reads them, and a sidecar sends them. */
 import { isDeepStrictEqual } from "node:util";
 import type { ConsulApi } from "../../../agents/consul/api.js";
+import { jobKey } from "../../../agents/nomad/job-name.js";
 import { readLedger } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
 import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
@@ -55,10 +56,13 @@ export class NoticeKeeper {
     const { ledger } = await readLedger(consul, datacenter, { signal });
     const nowMs = clock.nowMs();
     const lost = await lostPolicies.review(before.frozenRanks, signal);
+    const failed = await reviewFailedReplacements(before.failedReplacements, ledger, tracker, { nowMs, signal });
+    // A failed replacement holds its job back, and has a notice of its own.
+    const unexplained = misplaced().filter((stay) => failed.every((one) => jobKey(one) !== jobKey(stay)));
     const notices: StoredNotices = {
-      failedReplacements: await reviewFailedReplacements(before.failedReplacements, ledger, tracker, { nowMs, signal }),
+      failedReplacements: failed,
       blockedMoves: await refused.review(before.blockedMoves, stays(), ledger, signal),
-      strandedJobs: await stranded.review(before.strandedJobs, misplaced(), ledger, signal),
+      strandedJobs: await stranded.review(before.strandedJobs, unexplained, ledger, signal),
       holdingJobs: await reviewHoldingJobs(before.holdingJobs, guard, { nowMs, signal }),
       ...reviewFrozenRanks(before, rankStatus(), lost, nowMs),
     };

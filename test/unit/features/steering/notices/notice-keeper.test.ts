@@ -211,6 +211,13 @@ describe("NoticeKeeper", () => {
       expect(await lead(20, { ...world, isMisplaced: true })).toEqual([]);
   });
 
+  test("does not report a job as stranded beside its failed replacement", async () => {
+    const { allocation, lead } = cluster();
+    allocation.isLive = false;
+    const world = { stay: NO_ROOM, allocationId: "api-1", isMisplaced: true, replacing: [FAILED_MOVE] };
+    expect(await lead(45, world)).toEqual(["replacement-failed api"]);
+  });
+
   test("does not report a single refusal that a long pause follows", async () => {
     const { lead } = cluster();
     await lead(1, { stay: REFUSED });
