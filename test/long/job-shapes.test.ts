@@ -201,7 +201,7 @@ describe("jobs with the blocks of near-db", () => {
     }, PATIENTLY);
     expect(fewestHealthy).toBeGreaterThanOrEqual(2);
     expect([await idsOf("single"), await idsOf("plain")]).toEqual([before.single, before.plain]);
-    expect((await reader().run("cluster", "faults")).stdout).toContain("moved work to a better rank");
+    expect((await reader().run("cluster", "faults")).stdout).toContain("moved an allocation");
   });
 
   step("leave a node that loses packets", async () => {
