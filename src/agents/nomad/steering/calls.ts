@@ -165,5 +165,6 @@ const preemptedAllocations = json.property("Annotations.PreemptedAllocs", json.a
 /** Another group can have failed to be placed, as one that is tied to a dead client does. That is no obstacle. */
 function decodePlacementObstacles(value: unknown, group: string): string[] {
   const { problems } = decodePlan(value, group);
+  // A preemption for any group counts, because the stop's evaluation would carry it out.
   return preemptedAllocations.read(value).length > 0 ? [...problems, "it would preempt other allocations"] : problems;
 }
