@@ -2,7 +2,7 @@
 import { groupByKey } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { jobArguments } from "../../../features/steering/explain/group-notes.js";
-import { adviceLines, outdatedBlocksAdvice } from "../../../features/steering/explain/group-summary.js";
+import { adviceLines, outdatedBlocksAdvice, repeatsPause } from "../../../features/steering/explain/group-summary.js";
 import type {
   AllocationExplanation,
   GroupExplanation,
@@ -64,7 +64,7 @@ function groupParagraphs(
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) return [[`${title}: it does not use a placement policy.`], adviceLines(group, [])];
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
-  const advice = [...adviceLines(group, [...notes, followingText(group)]), ...detailedNotes(group)];
+  const advice = [...adviceLines(group, notes), ...detailedNotes(group)];
   if (group.copies.length === 0)
     return [
       [
@@ -94,12 +94,11 @@ function groupParagraphs(
   ];
 }
 
-/** Allocations that stay for the same reason share a line. The `pauses` have lines of their own. */
+/** Allocations that stay for the same reason share a line. */
 function stayLines(allocations: readonly AllocationExplanation[], pauses: readonly string[]): string[] {
-  return [...groupByKey(allocations, ({ reasonToStay }) => reasonToStay)].flatMap(([reason, same]) =>
-    reason === null || pauses.includes(reason)
-      ? []
-      : `${same.map(({ allocationId }) => shortId(allocationId)).join(", ")}: ${reason}`,
+  const shown = allocations.filter(({ stayCode }) => !repeatsPause(stayCode, pauses));
+  return [...groupByKey(shown, ({ reasonToStay }) => reasonToStay)].flatMap(([reason, same]) =>
+    reason === null ? [] : `${same.map(({ allocationId }) => shortId(allocationId)).join(", ")}: ${reason}`,
   );
 }
 

@@ -79,7 +79,7 @@ function rowsOf(listed: readonly ListedGroup[]): Row[] {
 }
 
 function remarksOn(group: GroupExplanation): string[] {
-  const lines = obstacleLines(group);
+  const lines = [...group.pauses, ...obstacleLines(group)];
   if (group.movingFrom !== undefined || (lines.length === 0 && group.reasonToWait !== null))
     lines.unshift(followingText(group));
   return [...lines, ...adviceLines(group, lines)];

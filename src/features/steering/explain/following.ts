@@ -13,7 +13,7 @@ export interface FollowingInputs {
   moves?: readonly StoredMove[];
   /** Sentences about the pauses that apply to all jobs. */
   pauses: readonly string[];
-  /** Absent if the leader has release 0.9, which tests no namespace. */
+  /** Absent if no leader ranks by the job's policies. */
   namespaces?: readonly NamespacePermission[] | undefined;
 }
 
@@ -36,7 +36,8 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   const isDryRun = group.isDryRun === true;
   const refusal = permission && hasOptedIn ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
-  const warnings = (group.warnings ?? []).concat(group.callerWarning ?? [], refusal ?? []);
+  const warnings = (group.warnings ?? []).concat(group.callerWarning ?? []);
+  if (refusal !== undefined && group.reasonNotToFollow !== undefined) warnings.push(refusal);
   if (hasOptedIn && group.policies.length > 1) warnings.push(severalPoliciesText(group.policies));
   if (reasonNotToFollow !== null)
     return { hasOptedIn, follows: false, isDryRun, reasonNotToFollow, reasonToWait: null, warnings };

@@ -14,26 +14,27 @@ export function shareReasons(remarks: readonly { label: string; reason: string }
   return [...groupByKey(remarks, ({ reason }) => reason)].map(([reason, same]) => ({ labels: labelsOf(same), reason }));
 }
 
-/** Returns what blocks the group's moves. A problem or a pause is left out if a reason to stay already contains it. */
-export function obstacleLines(group: GroupExplanation): string[] {
-  const reasons = reasonsOf(group);
-  const isNew = (line: string) => !reasons.some((reason) => reason.includes(line));
-  return [...group.problems.filter(isNew), ...group.pauses.filter(isNew), ...reasons];
+/** Returns true if the stay only repeats one of the `pauses`, which have lines of their own. */
+export function repeatsPause(code: string | null | undefined, pauses: readonly string[]): boolean {
+  return code === "replacement-failed" && pauses.length > 0;
 }
 
-/** Leaves out the warnings and notes that are part of the `shown` lines. */
+/** Returns what blocks the group's moves, without the pauses. */
+export function obstacleLines(group: GroupExplanation): string[] {
+  const reasons = reasonsOf(group);
+  // That reason names the unhealthy allocation too.
+  const namesOnlyProblem = group.problems.length === 1 && reasons.some(({ code }) => code === "unhealthy");
+  const lines = reasons.filter(({ code }) => !repeatsPause(code, group.pauses)).map(({ text }) => text);
+  return [...(namesOnlyProblem ? [] : group.problems), ...new Set(lines)];
+}
+
+/** Leaves out the notes that are among the `shown` lines. */
 export function adviceLines(
   { warnings, moveNotes, crowdingNote }: GroupExplanation,
   shown: readonly string[],
 ): string[] {
-  const isNew = (text: string) => !shown.some((line) => line.includes(text));
-  return [
-    ...warnings.filter(isNew).map((one) => `Warning: ${one}`),
-    ...moveNotes
-      .concat(crowdingNote ?? [])
-      .filter(isNew)
-      .map((one) => `Note: ${one}`),
-  ];
+  const notes = moveNotes.concat(crowdingNote ?? []).filter((one) => !shown.includes(one));
+  return [...warnings.map((one) => `Warning: ${one}`), ...notes.map((one) => `Note: ${one}`)];
 }
 
 /** Returns one warning for all groups with outdated or mixed blocks, or nothing if there is no such group. */
@@ -52,17 +53,18 @@ export function outdatedBlocksAdvice(groups: readonly { label: string; group: Gr
 }
 
 /** Returns the first obstacle, because the later ones matter only once it is gone. */
-function reasonsOf(group: GroupExplanation): string[] {
-  if (group.reasonNotSteered !== null) return [group.reasonNotSteered];
-  if (group.policy !== null && !group.areRanksCurrent) return [`The ranks of ${group.policy} are frozen.`];
-  if (group.deploymentWait !== null) return [group.deploymentWait];
+function reasonsOf(group: GroupExplanation): { text: string; code?: string | null }[] {
+  if (group.reasonNotSteered !== null) return [{ text: group.reasonNotSteered }];
+  if (group.policy !== null && !group.areRanksCurrent) return [{ text: `The ranks of ${group.policy} are frozen.` }];
+  if (group.deploymentWait !== null) return [{ text: group.deploymentWait }];
   const movable = group.copies.filter(({ isFarByDesign }) => !isFarByDesign);
   const others = movable.filter(({ isOnBestNode }) => !isOnBestNode);
   // The owner of a group that has opted in must learn of an obstacle before the failover.
   if (group.reasonNotToFollow !== null && (group.hasOptedIn || others.length > 0))
-    return [`Running allocations are not moved. ${group.reasonNotToFollow}`];
+    return [{ text: `Running allocations are not moved. ${group.reasonNotToFollow}` }];
   // An allocation on a best node has a reason too, if its group should spread out.
-  const given = new Set(movable.flatMap(({ reasonToStay }) => reasonToStay ?? []));
-  if (given.size > 0 || others.length === 0 || group.movingFrom !== undefined) return [...given];
-  return group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
+  const given = movable.flatMap(({ reasonToStay: text, stayCode: code }) => (text === null ? [] : { text, code }));
+  if (given.length > 0 || others.length === 0 || group.movingFrom !== undefined) return given;
+  const notes = group.notes.length > 0 ? group.notes : ["The placement leader has found no better node so far."];
+  return notes.map((text) => ({ text }));
 }

@@ -101,6 +101,8 @@ export interface AllocationExplanation {
   /** `why` has the values in which the allocation's node is worse now. */
   betterNodes: { node: string; rank: Rank; isBorrowed: boolean; why: string[] }[];
   reasonToStay: string | null;
+  /** The code of `reasonToStay` in moves/stay-reason.ts, if the reason is the leader's. */
+  stayCode: string | null;
 }
 
 export interface ExplanationInputs extends FixContext, FollowingInputs {
@@ -252,6 +254,7 @@ function explainAllocation(
     return own?.isBorrowed ? [] : whyWorse(node, other, isOtherBorrowed ? undefined : decision, warned);
   };
   const stay = stays.find((one) => one.allocationId === allocationId);
+  const shownStay = own && reasonToStay(own, stay, comparison);
   return {
     allocationId,
     clientId,
@@ -268,7 +271,8 @@ function explainAllocation(
       const other = names.get(id) ?? name ?? id;
       return { node: other, rank, isBorrowed, why: whyWorseThan(other, isBorrowed) };
     }),
-    reasonToStay: (own && reasonToStay(own, stay?.reason, comparison)) ?? null,
+    reasonToStay: shownStay?.reason ?? null,
+    stayCode: shownStay?.code ?? null,
   };
 }
 
@@ -285,19 +289,28 @@ function betterClients(own: ClientRank, { allowed, ranking, ownRanks }: Comparis
   return alternativesTo(own, allowed, ranking).filter(isBetter).slice(0, MAX_BETTER_NODES);
 }
 
-function reasonToStay(own: ClientRank, leadersReason: string | undefined, comparison: Comparison): string | undefined {
+type WordedStay = { reason: string; code?: string | undefined };
+
+function reasonToStay(
+  own: ClientRank,
+  leadersReason: WordedStay | undefined,
+  comparison: Comparison,
+): WordedStay | undefined {
   const { ranking, allowed, isMismatched, balance } = comparison;
   if (ranking.group.canaries !== undefined) return undefined;
   if (own.rank === RANK.noData)
-    return isMismatched ? undefined : "IBRL does not move allocations off a node with rank 5 (no data).";
+    return isMismatched ? undefined : { reason: "IBRL does not move allocations off a node with rank 5 (no data)." };
   if (balance === "near" && leadersReason !== undefined) return leadersReason;
   // The leader learns of constraints only from its plan, so it also waits for nodes that the allocation can never reach.
   const worstTarget = isMismatched && own.rank < RANK.poor ? RANK.runnerUp : RANK.rest;
   const targets = allowed.filter(({ rank }) => rank <= worstTarget && isClearlyWorse(own.rank, rank));
   if (targets.length === 0) return undefined;
-  if (own.isBorrowed) return "IBRL does not move allocations off a new node while its rank is provisional.";
+  if (own.isBorrowed) return { reason: "IBRL does not move allocations off a new node while its rank is provisional." };
   return targets.every(({ isBorrowed }) => isBorrowed)
-    ? "All better nodes are new, and IBRL does not move allocations to them while their ranks are provisional."
+    ? {
+        reason:
+          "All better nodes are new, and IBRL does not move allocations to them while their ranks are provisional.",
+      }
     : leadersReason;
 }
 

@@ -10,6 +10,7 @@ import {
   groupLabel,
   obstacleLines,
   outdatedBlocksAdvice,
+  repeatsPause,
   shareReasons,
 } from "../../explain/group-summary.js";
 import { explainJob, type GroupExplanation } from "../../explain/job-explanation.js";
@@ -62,7 +63,7 @@ export function pictureOf(input: PictureInput): PolicyPicture {
     zones: zonesOf(rankedNodes(groups, input), places, sites),
     groups: jobs === undefined ? 0 : groups.length,
     total: groups.reduce((sum, { total }) => sum + total, 0),
-    stays: shareReasons(stays).filter(({ reason }) => !pauses.includes(reason)),
+    stays: shareReasons(stays),
     advice: [...shareReasons(advice), ...outdatedBlocksAdvice(explained)],
     pauses,
     status,
@@ -110,7 +111,10 @@ function groupsInLedger({ nodes, leader }: PictureInput): ShownGroup[] {
   }));
   const staying = leader.inputs.stays.flatMap(({ allocationId, code, reason }) => {
     const label = jobsById.get(allocationId);
-    return label === undefined || code === "moving" || code === "far-by-design"
+    return label === undefined ||
+      code === "moving" ||
+      code === "far-by-design" ||
+      repeatsPause(code, leader.inputs.pauses)
       ? []
       : { label, total: 0, allocations: [], reasons: [reason] };
   });
