@@ -58,6 +58,8 @@ interface Kind {
   test: "probes" | "baseline" | "scan";
   /** The test takes this long on a link at rest, so a link is no evidence against a fault that is younger. */
   testMs?: number;
+  /** True if a link repeats the test only every two minutes, so that the fault's times are approximate. */
+  isTestedRarely?: true;
   /** A fault of one of these kinds explains this one away on the same link. */
   explainedBy: readonly FindingKind[];
   /** Returns a number that grows in proportion to the fault. Without it, all faults of the kind are equally large. */
@@ -171,6 +173,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "large-packets": {
     codes: { bad: "large-packets" },
     test: "scan",
+    isTestedRarely: true,
     explainedBy: DEAD_LINK,
     basicKind: "loss",
     words: words("drops large packets", "drop large packets", "dropped large packets"),
@@ -186,6 +189,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   "consul-port": {
     codes: {},
     test: "scan",
+    isTestedRarely: true,
     explainedBy: DEAD_LINK,
     basicKind: "loss",
     words: words("blocks Consul's gossip", "block Consul's gossip", "blocked Consul's gossip", "gossip blocked"),
@@ -196,6 +200,7 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
   tcp: {
     codes: { bad: "tcp" },
     test: "scan",
+    isTestedRarely: true,
     explainedBy: ["new-flows", ...DEAD_LINK],
     basicKind: "loss",
     words: words("drops TCP", "drop TCP", "dropped TCP"),

@@ -14,7 +14,7 @@ import {
   type Interruption,
   MIN_OUTAGE_PROBES,
 } from "./outages.js";
-import { type CountedProbe, isLost, MIN_PROBES } from "./probes.js";
+import { type CountedProbe, MIN_PROBES } from "./probes.js";
 
 /** The link's stored history gives this baseline. Its oldest value was measured by `measuredSinceMs`. */
 export interface StoredBaseline extends Baseline {
@@ -145,18 +145,16 @@ function judgeOutage({ probes, scan }: ProbedLink, active: readonly LinkFault[])
 function judgeLoss({ probes, scan }: ProbedLink, known: readonly LinkFault[]): LinkFault[] {
   const scanned = scan?.faults ?? [];
   const active = known.filter((fault) => isActive(fault) && SCAN_FAULTS.has(fault.what));
-  const loss = active.find(({ what }) => what === "loss");
   if (scan !== undefined || probes.length < MIN_PROBES) {
     // After a restart, a fault continues until the link has been measured well enough to end it.
     const resumed = active.filter(
       (fault) => scanned.every(({ what }) => what !== fault.what) && (scan === undefined || mayContinue(fault, scan)),
     );
-    if (loss === undefined || [...scanned, ...resumed].some(({ what }) => what === "loss"))
-      return [...scanned, ...resumed];
-    // The loss has ended, and did so with its last lost probe.
-    const good = probes[1 + probes.findLastIndex((probe) => isLost(probe) || probe.sentAtMs < loss.sinceMs)];
-    return [...scanned, ...resumed, ...(good === undefined ? [] : [{ ...loss, untilMs: good.sentAtMs }])];
+    const lasting = [...scanned, ...resumed];
+    const ended = active.filter((fault) => lasting.every(({ what }) => what !== fault.what));
+    return [...lasting, ...ended.flatMap((fault) => endedAtFirstPass(fault, scan))];
   }
+  const loss = active.find(({ what }) => what === "loss");
   const found = detectLoss(
     probesAfter(
       known.filter(({ what }) => what === "loss"),
@@ -166,6 +164,13 @@ function judgeLoss({ probes, scan }: ProbedLink, known: readonly LinkFault[]): L
   if (loss === undefined) return found === undefined ? [] : [found];
   const good = firstProbeAfterLoss(probes, loss);
   return [good === undefined ? (found ?? loss) : { ...loss, untilMs: good.sentAtMs }];
+}
+
+/** A scan confirms a repair long after it. The fault has ended with the first test that passed after its last failure. */
+function endedAtFirstPass(fault: LinkFault, scan: ScanResult | undefined): LinkFault[] {
+  const test = fault.what === "large-packets" ? "largeProbes" : fault.what === "tcp" ? "handshakes" : "probes";
+  const untilMs = scan?.passingSinceMs?.[test];
+  return untilMs === undefined ? [] : [{ ...fault, untilMs }];
 }
 
 /** Returns the probes since the last of these faults ended, because earlier ones are no evidence for a new fault. */

@@ -24,6 +24,8 @@ export interface ScanResult {
   counts?: LossCounts;
   /** The number of tests that have passed since the scan began at `sinceMs`. */
   passed?: { sinceMs: number; probes: number; flows: number; largeProbes: number; handshakes: number };
+  /** For small probes, large ones and TCP, the time of the first test that passed after the last failure. */
+  passingSinceMs?: Record<"probes" | "largeProbes" | "handshakes", number | undefined>;
   /** The scan has found these faults since it began, including those that have ended. */
   found?: readonly FaultCode[];
   /** True if a TCP handshake succeeded although no probe got a reply. */

@@ -1,5 +1,6 @@
 /** Describes the links and their faults, as the verdict, the check "Network" and the history hand them over. Pure. */
 import type { NodeState, SignedLinkReport } from "../../records/record.js";
+import { type FindingKind, KINDS } from "../kinds.js";
 import type { LinkIssue } from "../link-issue.js";
 
 /** A link has the reports that its ends signed. A LinkView is one. */
@@ -54,4 +55,18 @@ export function commonStartMs(timesMs: readonly number[]): number {
   const sorted = Float64Array.from(timesMs).sort();
   const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
   return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS) ?? medianMs;
+}
+
+/** Returns when the last of several links recovered. Recoveries long after the median are ignored. */
+export function lastRecoveryMs(timesMs: readonly number[]): number {
+  // With negated times, the rule for the beginning finds the end.
+  return -commonStartMs(timesMs.map((ms) => -ms));
+}
+
+/**
+ * Returns when a fault of several links ended, given each link's first good probe. A lossy link has good probes before
+ * the repair, so the last link shows it best. A link that is tested rarely has its first one after it, so the first does.
+ */
+export function commonEndMs(timesMs: readonly number[], kind: FindingKind): number {
+  return KINDS[kind].isTestedRarely ? commonStartMs(timesMs) : lastRecoveryMs(timesMs);
 }

@@ -7,9 +7,11 @@
  */
 import { groupBy, groupByKey } from "../../../base/group-by.js";
 import {
+  commonEndMs,
   commonStartMs,
   DETECTION_LAG_MS,
   DETECTION_SPREAD_MS,
+  lastRecoveryMs,
   type ReportedLink,
   type Network,
 } from "../evidence/network.js";
@@ -25,6 +27,8 @@ interface TimeSpan {
 
 export interface Episode extends TimeSpan, KindAndLevel {
   place: Place;
+  /** The fault's end. `untilMs` can be later, because it covers the time that all links need to notice the repair. */
+  repairedAtMs: number;
   /**
    * The episode's figures come from these signed faults. Faults that began much earlier or ended much later than the
    * rest are left out.
@@ -114,21 +118,20 @@ class EpisodeList {
 function buildEpisode({ place, level, faults: all, links }: PastPlace): Episode {
   const { kind } = all.reduce((worst, fault) => (compareKinds(fault, worst) < 0 ? fault : worst));
   const sinceMs = commonStartMs(all.map((fault) => fault.sinceMs));
-  const untilMs = commonEndMs(all);
+  const untilMs = endOf(all, lastRecoveryMs);
+  const repairedAtMs = endOf(all, (timesMs) => Math.max(sinceMs, commonEndMs(timesMs, kind)));
   const within = all.filter((fault) => fault.sinceMs >= sinceMs && fault.untilMs <= untilMs);
-  return { place, kind, level, faults: within.length > 0 ? within : all, links, sinceMs, untilMs };
+  return { place, kind, level, faults: within.length > 0 ? within : all, links, sinceMs, untilMs, repairedAtMs };
 }
 
 /**
- * Returns when a fault of several links ended, ignoring recoveries long after the median. A link whose probing stopped
- * during the fault gives only a lower bound, so the latest end is used if fewer than a third of the links were seen to
- * recover. So few could be exceptions.
+ * Applies the rule to the links' recoveries. A link whose probing stopped during the fault gives only a lower bound, so
+ * the latest end is used if fewer than a third of the links were seen to recover. So few could be exceptions.
  */
-function commonEndMs(faults: readonly SignedFault[]): number {
+function endOf(faults: readonly SignedFault[], rule: (timesMs: number[]) => number): number {
   const recovered = faults.filter(({ isCutShort }) => isCutShort !== true);
   if (recovered.length * 3 < faults.length) return faults.reduce((last, fault) => Math.max(last, fault.untilMs), 0);
-  // With negated times, the rule for the beginning finds the end.
-  return -commonStartMs(recovered.map((fault) => -fault.untilMs));
+  return rule(recovered.map(({ untilMs }) => untilMs));
 }
 
 /** Merges the episodes of one place and kind that overlap or follow each other closely. */
@@ -154,6 +157,7 @@ function extendEpisode(earlier: Episode, later: Episode): Episode {
     faults: [...earlier.faults, ...later.faults],
     links: new Set([...earlier.links, ...later.links]),
     untilMs: Math.max(earlier.untilMs, later.untilMs),
+    repairedAtMs: Math.max(earlier.repairedAtMs, later.repairedAtMs),
   };
 }
 

@@ -45,7 +45,7 @@ function pastFaults(signed: SignedFaults, nowMs: number): EndedFault[] {
  * Converts an episode to a past fault with the figures of its worst link. The result has `isCutShort` if probing
  * stopped before the last link recovered.
  */
-function faultOfEpisode({ place, level, faults, links, sinceMs, untilMs }: Episode): EndedFault {
+function faultOfEpisode({ place, level, faults, links, sinceMs, repairedAtMs: untilMs }: Episode): EndedFault {
   const worst = faults.reduce((one, other) => (compareIssues(other, one) < 0 ? other : one));
   const { link: _link, isLasting: _lasting, isCutShort: _cut, sinceMs: _since, untilMs: _until, ...issue } = worst;
   const { isCutShort } = faults.reduce((latest, fault) => (fault.untilMs > latest.untilMs ? fault : latest));

@@ -16,6 +16,7 @@ import {
   MIN_LOSSES_FOR_FAULT,
   MIN_PROBES_FOR_USUAL_LOSS,
   RECOVERED_LOSS_RATIO,
+  type ScanResult,
 } from "../../../beacon/diagnosis/detect/loss.js";
 import {
   EVIDENCE_FOR_DOUBT,
@@ -30,6 +31,7 @@ import type { FaultCode, LinkFault } from "../../../beacon/records/record.js";
 import { Comparison } from "./comparison.js";
 import { PacketSizes } from "./packet-sizes.js";
 import { RateLimitGuard } from "./rate-limit-guard.js";
+import { Run } from "./run.js";
 import type { Handshake } from "./scan-network.js";
 
 export interface SmallProbe {
@@ -77,18 +79,6 @@ const STUCK_FLOW = { lost: 6, passedFlows: 2 };
 /** If other flows have passed while the regular one is down, silence shows only after several probes of the scan. */
 const SILENT_PROBES_ON_DEAD_FLOW = 24;
 
-/** Counts how many tests in a row had the same outcome. */
-class Run {
-  failed = 0;
-  passed = 0;
-  sinceMs = 0;
-
-  add(hasFailed: boolean, atMs: number): void {
-    if (hasFailed && this.failed === 0) this.sinceMs = atMs;
-    [this.failed, this.passed] = hasFailed ? [this.failed + 1, 0] : [0, this.passed + 1];
-  }
-}
-
 export class LinkEstimator {
   /** The small probes since the link's loss rate last changed, without retries and interruptions. */
   readonly counts = new LossWindow(LOSS_WINDOW_PROBES);
@@ -103,7 +93,7 @@ export class LinkEstimator {
   usual: LossCounts = { sent: 0, lost: 0 };
   readonly #streams = { regular: new InterruptionFilter(this.counts), scan: new InterruptionFilter(this.counts) };
   readonly #paths = new Comparison();
-  readonly #runs = { regular: new Run(), flows: new Run(), handshakes: new Run() };
+  readonly #runs = { probes: new Run(), regular: new Run(), flows: new Run(), handshakes: new Run() };
   /** The scan's failures wait here for the next reply, and are dropped if the peer has fallen silent instead. */
   #unconfirmed: (() => void)[] = [];
   /** A probe that was sent during a silence can time out after it. */
@@ -118,6 +108,11 @@ export class LinkEstimator {
   get isSilent(): boolean {
     const isOnlyRegularDown = this.#flowsPassedSinceRegularReply > 0;
     return this.#regularLostSinceReply >= (isOnlyRegularDown ? SILENT_PROBES_ON_DEAD_FLOW : MIN_INTERRUPTION_PROBES);
+  }
+
+  get passingSinceMs(): ScanResult["passingSinceMs"] {
+    const [{ probes, handshakes }, { run }] = [this.#runs, this.sizes];
+    return { probes: probes.passingSinceMs, largeProbes: run.passingSinceMs, handshakes: handshakes.passingSinceMs };
   }
 
   get regularLostInRow(): number {
@@ -270,6 +265,7 @@ export class LinkEstimator {
     }
     if (!isRegular) this.#scanProbes.sinceSuspicion = this.#suspicion > 0 ? this.#scanProbes.sinceSuspicion + 1 : 0;
     if (!isRegular) this.#scanProbes.sinceLostRetry = isRetry && isLost ? 0 : this.#scanProbes.sinceLostRetry + 1;
+    this.#runs.probes.add(isLost, atMs);
     if (isRetry) return this.#paths.tested.add(isLost, atMs);
     if (isControl === true) this.#paths.controls.add(isLost, atMs);
     if (kind === "first") this.#runs.flows.add(isLost, atMs);

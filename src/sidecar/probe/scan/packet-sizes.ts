@@ -5,6 +5,7 @@
 import { type LossCounts, lossRatioOf } from "../../../beacon/diagnosis/detect/loss-window.js";
 import type { LinkFault } from "../../../beacon/records/record.js";
 import { Comparison } from "./comparison.js";
+import { Run } from "./run.js";
 
 /** The approximate IP size of a small probe, and the lower bound of the bisection. */
 const SMALL_PACKET_BYTES = 160;
@@ -28,11 +29,15 @@ export class PacketSizes {
   /** The size of the largest packet that is known to pass. */
   passingBytes: number | undefined;
   fault: Omit<LinkFault, "what"> | undefined;
+  /** The outcomes of the full-size probes. */
+  readonly run = new Run();
   #checks = 0;
   #dueProbes = 0;
   #bytes = 0;
   #skippedProbes = 0;
   #comparison: Comparison | undefined;
+  /** The time of the lost probe that began the comparison, which does not count that probe. */
+  #firstLostAtMs = 0;
   #bisection: { passing: number; failing: number; score: number } | undefined;
 
   /** True while more probes are needed to name, measure or end a fault. */
@@ -69,7 +74,9 @@ export class PacketSizes {
     if (bytes === 0) return this.#comparison?.controls.add(isLost, atMs);
     if (!isLost && this.fault === undefined) this.passingBytes = Math.max(this.passingBytes ?? 0, bytes);
     if (bytes !== this.#bytes) return this.#bisect(bytes, isLost);
-    if (this.#comparison === undefined && isLost) [this.#comparison, this.#skippedProbes] = [new Comparison(), 0];
+    this.run.add(isLost, atMs);
+    if (this.#comparison === undefined && isLost)
+      [this.#comparison, this.#skippedProbes, this.#firstLostAtMs] = [new Comparison(), 0, atMs];
     if (this.#skippedProbes++ >= PROBES_TO_LEARN_MTU) this.#comparison?.tested.add(isLost, atMs);
   }
 
@@ -121,8 +128,7 @@ export class PacketSizes {
   #setFault(packetBytes = SMALL_PACKET_BYTES): void {
     const { tested } = this.#comparison as Comparison;
     const shareRatio = lossRatioOf(tested);
-    const sinceMs = this.fault?.sinceMs ?? tested.sinceMs ?? 0;
-    this.fault = { sinceMs, packetBytes, ...(shareRatio < BLACK_HOLE_SHARE && { shareRatio }) };
+    this.fault = { sinceMs: this.#firstLostAtMs, packetBytes, ...(shareRatio < BLACK_HOLE_SHARE && { shareRatio }) };
     this.passingBytes = packetBytes;
   }
 }

@@ -195,7 +195,7 @@ export class Scanner {
     const hasFault = this.#faultyLinks().length > 0;
     const resultOf = (link: ScannedLink): ScanResult => {
       const { estimator, faults, coverage, tcpPasses, target } = link.scan;
-      const { counts, passed } = estimator;
+      const { counts, passed, passingSinceMs } = estimator;
       const isInDoubt = estimator.doubt === "sign" || estimator.guard.isPaused;
       const isSwept = this.deps.clock.monoMs() < link.sweptUntilMs || this.#toAsk.some(({ id }) => id === target.id);
       const isWaiting = (isInDoubt || isSwept) && !this.#isLimited(link);
@@ -205,6 +205,7 @@ export class Scanner {
         ports: estimator.isRegularFlowDown || estimator.has("dead-paths") ? link.scan.ports : undefined,
         counts: { sent: counts.sent, lost: counts.lost },
         passed: { sinceMs: link.addedAtMs, ...passed },
+        passingSinceMs,
         found: [...estimator.found],
         tcpPasses: tcpPasses && estimator.isSilent,
         isInDoubt,

@@ -213,7 +213,9 @@ describe("FaultLog", () => {
       const reply = { outcome: "received", rttUs: MS, reflectorSequence: sequence, reordered: false } as const;
       probes.push(isLost ? { outcome: "lost", ...head } : { ...reply, ...head });
       const loss = { what: "loss", sinceMs: START_MS + 40 * MS, lossRatio: 0.25 } as const;
-      const scan = { faults: sequence >= 60 && sequence < 130 ? [loss] : [], tcpPasses: false };
+      const afterLoss = probes[1 + probes.findLastIndex(({ outcome }) => outcome === "lost")];
+      const passingSinceMs = { probes: afterLoss?.sentAtMs, largeProbes: START_MS, handshakes: START_MS };
+      const scan = { faults: sequence >= 60 && sequence < 130 ? [loss] : [], passingSinceMs, tcpPasses: false };
       log.updateFaults([{ peer: "b", probes, usualUs: MS, scan }], head.sentAtMs, true);
     }
     expect(log.faultsForLinkReport("b")).toMatchObject([
