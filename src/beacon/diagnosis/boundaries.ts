@@ -75,6 +75,11 @@ export function findBoundary(round: Round): Boundary | undefined {
   return { sides, links: best.links };
 }
 
+/** Returns whether both ends of a link are on the same side of the boundary, so that the link does not cross it. */
+export function isWithinOneSide(ends: readonly string[], sides: readonly BoundarySide[] = []): boolean {
+  return sides.some(({ nodes }) => ends.every((node) => nodes.includes(node)));
+}
+
 /** Returns a cut around each zone and rack that has faults at several of its nodes. */
 function cutsByLabel({ faultyLinksByNode, linksByNode, labelsOf }: Round): Cut[] {
   return LABEL_TYPES.flatMap((type) => {

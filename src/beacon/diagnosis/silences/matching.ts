@@ -4,6 +4,7 @@
  */
 import { isActive, type Silence } from "../../silence.js";
 import type { NodeView } from "../../trust/node-view.js";
+import { isWithinOneSide } from "../boundaries.js";
 import { MAX_INTERRUPTION_MS } from "../detect/loss-window.js";
 import { compareFindings, type FaultsByLink, type Finding, findingsOf, type SignedLinks } from "../findings.js";
 import { endsOf, type LinkIssue, compareIssues } from "../link-issue.js";
@@ -131,12 +132,11 @@ function findingsAtLink<F extends Finding>(findings: readonly F[]): (issue: Link
     for (const node of finding.scope === "cluster" ? [undefined] : finding.nodes)
       byNode.set(node, [...(byNode.get(node) ?? []), finding]);
   return (issue) => {
-    const [ofFrom = [], ofTo = []] = endsOf(issue).map((node) => byNode.get(node));
-    return [
-      ...(byNode.get(undefined) ?? []),
-      ...ofFrom.filter((finding) => finding.scope === "host" || ofTo.includes(finding)),
-      ...ofTo.filter(({ scope }) => scope === "host"),
-    ];
+    const ends = endsOf(issue);
+    const hasLink = ({ scope, nodes, sides }: F): boolean =>
+      // A boundary's nodes lack one that is blamed itself, although that node's links can cross the boundary too.
+      scope === "link" ? ends.every((node) => nodes.includes(node)) : !isWithinOneSide(ends, sides);
+    return [...new Set([undefined, ...ends].flatMap((node) => byNode.get(node) ?? []))].filter(hasLink);
   };
 }
 

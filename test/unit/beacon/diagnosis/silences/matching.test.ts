@@ -48,6 +48,22 @@ describe("clusterHealthOf with silences", () => {
     expect(sorted(faults, [given])).toEqual(["good", [], [finding]]);
   });
 
+  describe("of a lossy node whose links also cross a slow boundary", () => {
+    const slow = (where: string): PlacedFault => [where, { what: "slow", usualUs: 500, rttUs: 40_000 }];
+    const faults = [loss("3"), ...["1-4", "1-5", "2-4", "2-5", "3-4", "3-5"].map(slow)];
+
+    test("finds nothing that it would not find without the silence", () => {
+      expect(sorted(faults)).toEqual(["bad", ["loss node-3", "slow boundary"], []]);
+      expect(sorted(faults, [LOSS_OF_3])).toEqual(["bad", ["slow boundary"], ["loss node-3"]]);
+      const accepted = silence({ cluster: true }, "slow", { mode: "accepted", upTo: 50_000 });
+      expect(sorted(faults, [LOSS_OF_3, accepted])).toEqual(["good", [], ["loss node-3", "slow boundary"]]);
+    });
+
+    test("still finds a new kind of fault on that node", () => {
+      expect(sorted([...faults, mtu("3", 1_400)], [LOSS_OF_3])[1]).toEqual(["large-packets node-3", "slow boundary"]);
+    });
+  });
+
   test.each<[string, PlacedFault[], Silence]>([
     ["a loss above its figure", [loss("3", 0.31)], LOSS_OF_3],
     ["a smaller MTU", [mtu("3", 1_280)], silence(NODE_3, "large-packets", { upTo: 1_476 })],
