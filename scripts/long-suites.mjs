@@ -344,7 +344,8 @@ export const LONG_SUITES = [
   },
   {
     name: "incidents",
-    purpose: "Follows incidents from the fault to a webhook, on three clusters with ACLs.",
+    purpose:
+      "Follows incidents from the fault to a webhook, on four clusters with ACLs, and compares their times with the clock.",
     needs: ["root"],
     minutes: 10,
     gate: true,

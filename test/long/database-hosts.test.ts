@@ -132,6 +132,7 @@ step("a death is an incident, also behind a firewall, and ends with the host's r
   report(await lab.statusLine());
   await powerOff(HIDDEN);
   await lab.expectMessage(/^firing no-answer: .*node-8 is down/);
+  expect(messagesAbout("node-8").join()).toContain("node-8 is a host of orders.");
   report(messagesAbout("node-8").join("\n"));
   for (const index of [IN_A, HIDDEN]) {
     await nft(index, "flush chain inet lab faults");

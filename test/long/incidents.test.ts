@@ -1,17 +1,20 @@
 /**
- * Follows incidents from the fault to the webhook's last message, on real agents with ACLs and default timings. Three
+ * Follows incidents from the fault to the webhook's last message, on real agents with ACLs and default timings. Four
  * clusters run side by side. Each scenario prints what happened, with the times.
  */
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { type ListedFault, listFaults, withIncidentTimes } from "../../src/cli/faults/fault-list.js";
 import type { LocalClusterOptions } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
+import type { IncidentListing } from "../../src/features/incidents/listing.js";
 import type { NomadStatus } from "../../src/features/steering/eligibility/nomad-status-fields.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually, policyOf } from "../harness/cluster.js";
 import { Haproxy, registerWeb } from "../harness/haproxy.js";
 import { drop, dropAbove, PROBE_PORT, repair, roundTripLoss } from "../harness/lab-faults.js";
+import { pageOf } from "../harness/lab-outputs.js";
 import { missing } from "../harness/needs.js";
 import { whyNoNamespaces } from "../harness/netns.js";
 import { networkOf } from "../harness/network-check.js";
@@ -167,6 +170,54 @@ scenario(
     expect(readFileSync(lab.path("mail"), "utf8")).toMatch(
       new RegExp(`^firing ${firing.id}: .*\nresolved ${firing.id}: .*\n$`),
     );
+  },
+);
+
+scenario(
+  "loss and then large packets, each with one start, end and size that match the clock",
+  {},
+  async (lab, note) => {
+    const dropLargePackets = () => dropAbove([lab.hosts(4), lab.hostsExcept(4)], 1_380);
+    const trials = [
+      { kind: "loss", node: 3, begin: () => losePackets(lab, 3), forMs: 122_000, toleranceMs: 15_000 },
+      // Each of the six ends tests large packets every two minutes, and all can do so in the same minute.
+      { kind: "large-packets", node: 4, begin: dropLargePackets, forMs: 168_000, toleranceMs: 100_000 },
+    ];
+    const factsOf = ({ sinceMs, untilMs, worst, figures, text }: ListedFault) => ({
+      sinceMs,
+      untilMs,
+      worst,
+      figures,
+      text,
+    });
+    for (const { kind, node, begin, forMs, toleranceMs } of trials) {
+      await begin();
+      const beganAtMs = Date.now();
+      note(`${kind} begins on node-${node}`);
+      await sleep(forMs);
+      await repair(lab.hosts(1, 2, 3, 4));
+      const repairedAtMs = Date.now();
+      note("repaired");
+      const resolved = await message(lab, "resolved", about(kind, node));
+      const told = factsOf(resolved.finding as object as ListedFault);
+      const errorsMs = [Number(told.sinceMs) - beganAtMs, Number(told.untilMs) - repairedAtMs];
+      note(`the start and the end differ from the clock by ${errorsMs.join(" and ")} ms`);
+      expect(errorsMs.filter((ms) => Math.abs(ms) > toleranceMs)).toEqual([]);
+
+      const isIt = ({ id }: ListedFault): boolean => id === resolved.id;
+      await within(2, async () => {
+        const sidecar = sidecarOf(lab.node(1));
+        const { faults } = await lab.json<{ faults: ListedFault[] }>(2, "cluster", "faults");
+        const { verdict } = await pageOf({ sidecar });
+        const { incidents } = await sidecar.getJson<IncidentListing>("/incidents");
+        const listed = [faults, listFaults(verdict, incidents)].flatMap((all) => all.filter(isIt).map(factsOf));
+        expect(listed).toEqual([told, told]);
+        const [charted] = withIncidentTimes(verdict, incidents).ended.filter(({ finding }) => finding.kind === kind);
+        expect(charted).toMatchObject({ sinceMs: told.sinceMs, untilMs: told.untilMs });
+      });
+      note((await lab.run(1, ["cluster", "faults"])).stdout);
+    }
+    expect(lab.messages().map(({ status }) => status)).toEqual(["firing", "resolved", "firing", "resolved"]);
   },
 );
 

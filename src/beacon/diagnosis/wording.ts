@@ -6,7 +6,7 @@ import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
 import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords } from "./causes/node-causes.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
-import { type FaultFigures, KINDS } from "./kinds.js";
+import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import type { Place } from "./places.js";
@@ -87,6 +87,11 @@ export function subjectText(finding: Finding): string {
 /** Returns the figures of a link issue, such as `12 % loss` or `41 ms (usually 0.5 ms)`. */
 export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "oneWayLossRatio">): string {
   return KINDS[issue.kind].figuresText({ ...issue, lossRatio: issue.oneWayLossRatio ?? issue.lossRatio });
+}
+
+/** Returns "about ", to put before a time or a duration, if the kind's test is too rare for exact ones. */
+export function aboutText({ kind }: { kind: FindingKind }): string {
+  return KINDS[kind].isTestedRarely ? "about " : "";
 }
 
 /** The advice on a second fault says "too" in place of "first". */

@@ -48,6 +48,10 @@ export interface IncidentAction {
   isDryRun: boolean;
 }
 
+export function isNodeOutage({ finding }: Fault): boolean {
+  return finding.scope === "host" && finding.kind === "no-answer";
+}
+
 /** Returns whether the fault has been over for so long that its incident cannot change any more. */
 export function isSettled({ untilMs }: Pick<Incident, "untilMs">, nowMs: number): boolean {
   return untilMs !== undefined && nowMs - untilMs > RETURN_WINDOW_MS;

@@ -4,6 +4,7 @@
  */
 import * as json from "../../base/json/json-fields.js";
 import { type RecordOf, stringEnum, trueOrAbsent } from "../../base/fields.js";
+import { FAULT_SCOPES, type Scope } from "../diagnosis/places.js";
 import { QUIET_TIME_MS } from "./waits.js";
 
 export type MessageStatus = "firing" | "resolved";
@@ -22,7 +23,9 @@ const outboxFields = {
   dueSinceMs: json.lenient(json.count),
   /** Since this time, the fault of the last `firing` has been only degraded. */
   degradedAtMs: json.lenient(json.count),
-  /** The last `firing` is about a single link. */
+  /** The scope that the last `firing` has named. Release 0.13 does not keep it. */
+  scope: json.lenient(stringEnum(FAULT_SCOPES)),
+  /** True if that scope is a link. Release 0.13 keeps only this field. */
   isAboutLink: trueOrAbsent,
   /** The incident has returned after a `resolved`. */
   hasReturned: trueOrAbsent,
@@ -37,7 +40,7 @@ interface IncidentState {
   told?: Outbox | undefined;
   /** The present level. The finding has the worst one. */
   level: string;
-  finding: { level: string; scope: string };
+  finding: { level: string; scope: Scope };
   silence?: { mode: string };
   partOf?: string;
   sinceMs: number;
@@ -73,7 +76,7 @@ function nextOutbox(incident: IncidentState, nowMs: number): Outbox | undefined 
     case "subsiding":
       return whileSubsiding(outbox, incident, nowMs);
     case "resolved":
-      return isAlarming(incident) ? firingAgain(outbox) : outbox;
+      return isAlarming(incident) ? firingAgain(outbox, incident) : outbox;
   }
 }
 
@@ -88,26 +91,33 @@ function isAlarming(incident: IncidentState): boolean {
 }
 
 function firstFiring({ finding }: IncidentState): Outbox {
-  return { status: "firing", sent: 0, due: ["firing"], ...(finding.scope === "link" && { isAboutLink: true }) };
+  return withScope({ status: "firing", sent: 0, due: ["firing"] }, finding.scope);
 }
 
-function firingAgain(outbox: Outbox): Outbox {
+function withScope(outbox: Outbox, scope: Scope): Outbox {
+  const { isAboutLink: _, ...rest } = outbox;
+  return { ...rest, scope, ...(scope === "link" && { isAboutLink: true }) };
+}
+
+function firingAgain(outbox: Outbox, { finding }: IncidentState): Outbox {
   const { wasSilenced: _, ...unsilenced } = outbox;
-  return append({ ...unsilenced, hasReturned: true }, "firing");
+  return append(withScope({ ...unsilenced, hasReturned: true }, finding.scope), "firing");
 }
 
 function whileFiring(outbox: Outbox, incident: IncidentState, nowMs: number): Outbox {
   if (incident.level !== "bad") return { ...outbox, degradedAtMs: nowMs };
   if (isMuted(incident)) return outbox.wasSilenced ? outbox : { ...outbox, wasSilenced: true };
   if (incident.partOf !== undefined) return outbox;
-  if (outbox.isAboutLink && incident.finding.scope !== "link") return afterLocating(outbox);
+  const { scope } = incident.finding;
+  if (outbox.scope === undefined) return withScope(outbox, outbox.isAboutLink ? "link" : scope);
+  if (outbox.scope !== scope) return afterWidening(outbox, scope);
   return outbox.wasSilenced ? afterSilence(outbox, nowMs) : outbox;
 }
 
-/** The diagnosis has traced a link's fault to a node. A message that is still due will say so. */
-function afterLocating(outbox: Outbox): Outbox {
-  const { isAboutLink: _, ...located } = outbox;
-  return located.due.length > 0 ? located : append(located, "firing");
+/** The fault has turned out to be a node's, a boundary's or the cluster's. A message that is still due will say so. */
+function afterWidening(outbox: Outbox, scope: Scope): Outbox {
+  const { wasSilenced: _, ...widened } = withScope(outbox, scope);
+  return widened.due.length > 0 ? widened : append(widened, "firing");
 }
 
 /** A fault that hovers around the limit of its silence must not cause a message at each crossing. */

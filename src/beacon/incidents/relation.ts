@@ -1,6 +1,7 @@
 /** Decides whether two faults can be the same one, although their diagnosis differs. Pure. */
-import type { BoundarySide } from "../diagnosis/boundaries.js";
+import { type BoundarySide, isWithinOneSide } from "../diagnosis/boundaries.js";
 import { isAboutClock } from "../diagnosis/causes/clocks.js";
+import type { Finding } from "../diagnosis/findings.js";
 import type { FindingKind } from "../diagnosis/kinds.js";
 import { isOutage } from "../diagnosis/link-issue.js";
 import type { Place } from "../diagnosis/places.js";
@@ -20,7 +21,7 @@ const FAMILIES: readonly (readonly FindingKind[])[] = [
 const LINK_FAMILY: readonly FindingKind[] = ["no-answer", "host-stalled", "flapping", "loss", "some-paths", "disputed"];
 
 /** From this round-trip loss on, links can lose many probes in a row, and notice the repair minutes apart. */
-export const HEAVY_LOSS_RATIO = 0.12;
+export const DISRUPTIVE_LOSS_RATIO = 0.12;
 
 /** The nodes' clocks and the times that links need to notice a fault differ by up to this much. */
 const TIME_TOLERANCE_MS = 60_000;
@@ -51,7 +52,10 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   if (ended.untilMs < sinceMs - TIME_TOLERANCE_MS || ended.sinceMs > untilMs + TIME_TOLERANCE_MS) return false;
   const relation = relationOf(ended, incident);
   if (ended.sinceMs > untilMs && relation === "same") return false;
-  if (relation !== undefined || isUnannouncedRestart(incident, ended) || isWithinHeavyLoss(incident, ended))
+  // A slight loss can last for months, and does not explain a disruptive one in a part of its place.
+  const isSlightLoss = finding.kind === "loss" && finding.level !== "bad";
+  if (isSlightLoss && relation === "narrower" && isDisruptive(ended.finding)) return false;
+  if (relation !== undefined || isUnannouncedRestart(incident, ended) || isWithinLossyBoundary(incident, ended))
     return true;
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
   const hadNoReply = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
@@ -59,16 +63,23 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
 }
 
-/** Returns whether heavy loss alone can cause a fault of this kind. */
-export function isEffectOfLoss({ kind }: { kind: FindingKind }): boolean {
-  return kind === "probe-port" || LINK_FAMILY.includes(kind);
+/**
+ * Returns whether a disruptive loss on a link or at a boundary can alone cause the fault. It explains the faults of its
+ * nodes and of the links that have the loss, but not those of other links between its nodes.
+ */
+export function isExplainedByLoss({ kind, scope, nodes }: Finding, loss: Pick<Place, "nodes" | "sides">): boolean {
+  if (kind !== "probe-port" && !LINK_FAMILY.includes(kind)) return false;
+  const isLocal = scope === "host" || (scope === "link" && !isWithinOneSide(nodes, loss.sides));
+  return isLocal && nodes.every((node) => loss.nodes.includes(node));
 }
 
-function isWithinHeavyLoss({ finding }: Incident, { finding: effect }: EndedFault): boolean {
-  const { scope, kind, nodes, worst } = finding;
-  const isHeavy = scope === "boundary" && kind === "loss" && (worst?.lossRatio ?? 0) >= HEAVY_LOSS_RATIO;
-  const isLocal = effect.scope === "link" || effect.scope === "host";
-  return isHeavy && isLocal && isEffectOfLoss(effect) && effect.nodes.every((node) => nodes.includes(node));
+function isWithinLossyBoundary({ finding }: Incident, effect: EndedFault): boolean {
+  const isLossyBoundary = finding.scope === "boundary" && finding.kind === "loss";
+  return isLossyBoundary && isDisruptive(finding) && isExplainedByLoss(effect.finding, finding);
+}
+
+function isDisruptive({ level, worst }: Finding): boolean {
+  return level === "bad" && (worst?.lossRatio ?? 0) >= DISRUPTIVE_LOSS_RATIO;
 }
 
 /** A sidecar that cannot publish cannot announce its restart either. */
@@ -116,7 +127,7 @@ function contains(outer: Place, inner: Place): boolean {
   if (outer.scope === "boundary")
     return inner.scope === "host"
       ? inner.nodes.some((node) => outer.sides?.[0].nodes.includes(node))
-      : inner.nodes.every(isInOuter);
+      : inner.nodes.every(isInOuter) && !isWithinOneSide(inner.nodes, outer.sides);
   if (outer.scope === "host") return inner.scope !== "boundary" && inner.nodes.some(isInOuter);
   return inner.scope === "link" && inner.nodes.every(isInOuter);
 }

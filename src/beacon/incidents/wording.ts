@@ -2,6 +2,7 @@
 import { type FindingKind, KINDS } from "../diagnosis/kinds.js";
 import { isInterruption, type NodeCondition, type Fault } from "../diagnosis/summary/faults.js";
 import {
+  aboutText,
   busyNodeOf,
   causeWordsOf,
   findingText,
@@ -72,7 +73,7 @@ export function listedKindOf({ finding, condition }: Fault): FindingKind | "agen
 export function incidentText(fault: Fault & Partial<Incident>): string {
   const { finding, sinceMs, untilMs, isCutShort, occurrences = 1 } = fault;
   if (sinceMs === undefined || untilMs === undefined) return faultText(fault);
-  const time = `${isCutShort ? "at least " : ""}${formatTimeSpan(untilMs - sinceMs)}`;
+  const time = `${isCutShort ? "at least " : aboutText(finding)}${formatTimeSpan(untilMs - sinceMs)}`;
   const usual = finding.worst?.becameUsual ? ", which now counts as normal" : "";
   return `${pastClause(fault)} ${occurrences > 1 ? `${occurrences} times in` : "for"} ${time}${usual}.`;
 }
@@ -85,6 +86,12 @@ export function textWithWorst(incident: Incident): string {
 
 export function worstText({ finding: { worst } }: Incident): string {
   return worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst);
+}
+
+/** Returns a sentence such as `node-7 is a host of orders.`, unless faultText() says that already. */
+export function serviceText({ finding, service }: Fault): string | undefined {
+  const isSaid = finding.hint?.type === "target-host";
+  return service === undefined || isSaid ? undefined : `${locationText(finding)} is a host of ${service}.`;
 }
 
 /** Returns a text such as `14 outages, the last 9 min ago`, or undefined if the fault has not returned. */

@@ -2,6 +2,7 @@
  * Builds the one list of ongoing and ended faults, and its two forms: the full one of `cluster faults` and the web UI
  * (schemas/cluster-faults.schema.json), and the short one of `cluster top` and of `verdict.faults` in every listing.
  */
+import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { isInterruption, type PresentFault } from "../../beacon/diagnosis/summary/faults.js";
@@ -10,6 +11,7 @@ import { linkIssueText } from "../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../beacon/incidents/figures-json.js";
 import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../beacon/incidents/relation.js";
+import { LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { incidentText, listedKindOf } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
@@ -35,7 +37,7 @@ function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[]
     if (incident === undefined) return fault;
     unlisted.delete(incident);
     const { id, sinceMs, occurrences, lastSinceMs, actions } = incident;
-    return { id, sinceMs, occurrences, lastSinceMs, actions, ...fault };
+    return { id, sinceMs, occurrences, lastSinceMs, actions, ...fault, finding: withSizeOf(incident, fault.finding) };
   });
   const signed = endedFaultsOf(verdict);
   const recorded = [...unlisted].map((incident) => {
@@ -46,6 +48,31 @@ function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[]
   const unrecorded = verdict.ended.filter((fault) => !stored.some((incident) => accountsFor(incident, fault)));
   const endMs = ({ untilMs }: Entry): number => untilMs ?? Number.MAX_VALUE;
   return [...ongoing, ...[...recorded, ...unrecorded].sort((a, b) => endMs(b) - endMs(a))];
+}
+
+/** The incident's figures apply unless the fault has changed its kind. */
+function withSizeOf({ finding: { kind, worst, shareRatio } }: Incident, present: Finding): Finding {
+  return kind === present.kind ? { ...present, ...omitUndefined({ worst, shareRatio }) } : present;
+}
+
+/**
+ * Gives the ended faults of the verdict the start and end of their incidents, so that the status line and the charts
+ * agree with the list. An incident has exact times only for its last occurrence.
+ */
+export function withIncidentTimes(verdict: ClusterHealth, stored: readonly Incident[]): ClusterHealth {
+  const ended = verdict.ended.map((fault) => {
+    const incident = stored.find(
+      (one) =>
+        fault.untilMs > one.lastSinceMs &&
+        one.partOf === undefined &&
+        accountsFor(one, fault) &&
+        relationOf(fault, one) === "same",
+    );
+    const snap = (ms: number, toMs = Infinity): number => (Math.abs(ms - toMs) < LOCATING_MS ? toMs : ms);
+    const untilMs = snap(fault.untilMs, incident?.untilMs);
+    return { ...fault, sinceMs: Math.min(untilMs, snap(fault.sinceMs, incident?.lastSinceMs)), untilMs };
+  });
+  return { ...verdict, ended };
 }
 
 /** The outages of Consul come first. */
@@ -75,8 +102,10 @@ export function listedFault(entry: Entry) {
     untilMs: entry.untilMs ?? null,
     /** True if the fault was still ongoing at `untilMs`, when its links were last probed. */
     cutShort: entry.isCutShort ?? false,
+    /** True if the fault is tested only every two minutes, so that its times are approximate. */
+    approximate: KINDS[finding.kind].isTestedRarely === true,
     figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
-    /** Describes the measurements of the fault's worst link in words. It is empty if there are none. */
+    /** The incident's worst figures in words. Without an incident, they are those of the worst link. Can be empty. */
     worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
     /** The ID is null without an incident: in a fault's first seconds, for an interruption, or without a writer. */
     id: entry.id ?? null,

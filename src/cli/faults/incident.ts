@@ -1,9 +1,16 @@
 /** Formats one incident for `cluster faults --id`. */
 import { causesText } from "../../beacon/diagnosis/causes/words.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
-import { adviceText, causeWordsOf, linkIssueText, linkNameText } from "../../beacon/diagnosis/wording.js";
+import {
+  aboutText,
+  adviceText,
+  causeWordsOf,
+  labelText,
+  linkIssueText,
+  linkNameText,
+} from "../../beacon/diagnosis/wording.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
-import { incidentText, returnsText } from "../../beacon/incidents/wording.js";
+import { incidentText, returnsText, serviceText } from "../../beacon/incidents/wording.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import type { IncidentRecord } from "../../features/incidents/store/documents.js";
@@ -32,11 +39,13 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
   const isOngoing = untilMs === undefined;
   const rows = {
     Level: isOngoing && incident.level !== level ? `${incident.level}, was ${level}` : level,
-    "Since (UTC)": timeText(sinceMs),
-    Until: isOngoing ? "now" : timeText(untilMs),
+    "Since (UTC)": aboutText(finding) + timeText(sinceMs),
+    Until: isOngoing ? "now" : aboutText(finding) + timeText(untilMs),
     Returns: returnsText({ ...incident, kind: finding.kind }, Date.now()),
     Links: links === 0 ? undefined : String(links),
     Worst: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
+    Zone: incident.lostZone && `All of ${labelText("zone", incident.lostZone)} failed.`,
+    Service: serviceText(incident),
     Silence: silence && silenceText(silence),
     "Part of": partOf,
     Advice:

@@ -19,6 +19,7 @@ import { failureToleranceText, lostQuorumWords, retireAdvice } from "../../beaco
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import {
+  aboutText,
   adviceText,
   causeWordsOf,
   findingText,
@@ -130,8 +131,8 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const named = places.length > 2 ? `these ${scope}s` : subject;
   // The advice on a link says "them", which is unclear beside another finding.
   const isNamed = scope === "host" || verdict.findings.length > 1;
-  const { sinceMs } = worst ?? first;
-  const since = sinceMs === undefined ? "" : ` ${formatSinceUtc(sinceMs, nowMs)}`;
+  const { sinceMs = worst?.sinceMs } = first;
+  const since = sinceMs === undefined ? "" : ` since ${aboutText(first)}${formatUtcTime(sinceMs, nowMs)} UTC`;
   const areSeveralBusy = kind === "too-busy" && places.length > 1;
   const figures = `${areSeveralBusy ? "their sidecars stall" : linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
   const link = worst && linkNameText(worst);
@@ -142,9 +143,9 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const sharedAdvice = areSeveralStalled ? stallsAdvice(hosts) : startAdvice(group, verdict);
   let proof: Sentences;
   if (link === undefined) proof = [capitalize(figures), otherLinksText(verdict)];
-  else if (isFailed) proof = [failed, `Worst: ${link}, ${figures}`, otherLinksText(verdict)];
+  else if (isFailed) proof = [failed, `Worst now: ${link}, ${figures}`, otherLinksText(verdict)];
   else if (scope === "link" && group.length === 1) proof = [capitalize(figures), otherLinksText(verdict, 1)];
-  else proof = [faultyLinksText(group, verdict), `Worst: ${link}, ${figures}`];
+  else proof = [faultyLinksText(group, verdict), `Worst now: ${link}, ${figures}`];
   return {
     level,
     text: places.length === 1 ? findingText(first) : `${subject} ${KINDS[kind].words.several}.`,

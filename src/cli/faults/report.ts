@@ -9,7 +9,7 @@ import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { endsEarly, lastHopText, traceLines } from "../../beacon/diagnosis/summary/hops.js";
 import { endpointText, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { adviceText, causeWordsOf, linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { aboutText, adviceText, causeWordsOf, linkIssueText } from "../../beacon/diagnosis/wording.js";
 import { bytesText, percentText } from "../../base/text/figure-text.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { faultText, incidentText } from "../../beacon/incidents/wording.js";
@@ -114,7 +114,7 @@ function outageRows(outage: DependencyOutage, { nodes, nowMs }: ReportInputs): R
   return {
     What: [outageText(outage)],
     Where: [`Observed from ${where}.`],
-    When: [whenText({ sinceMs: outage.sinceMs }, nowMs)],
+    When: [whenText({ sinceMs: outage.sinceMs }, "", nowMs)],
     "Next step": [outage.source !== "this-host" && consulAdvice(outage)],
   };
 }
@@ -133,7 +133,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
   return {
     What: [`${incident === undefined ? faultText(fault) : incidentText(incident)} ${seen ?? ""}`],
     Where: [whereText(finding, named), lastRoutersText(finding)],
-    When: [whenText(incident ?? finding, nowMs)],
+    When: [whenText(incident ?? finding, aboutText(finding), nowMs)],
     Measured: [
       worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
@@ -184,15 +184,19 @@ function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: 
     : `Throughout the cluster.${count}`;
 }
 
-function whenText(times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutShort" | "occurrences">>, nowMs: number) {
+function whenText(
+  times: Partial<Pick<Incident, "sinceMs" | "untilMs" | "isCutShort" | "occurrences">>,
+  about: string,
+  nowMs: number,
+) {
   const { sinceMs, untilMs, isCutShort, occurrences = 1 } = times;
   if (sinceMs === undefined) return "The start time is unknown. The fault is ongoing.";
   const span = `${formatTimeSpan((untilMs ?? nowMs) - sinceMs)}${occurrences > 1 ? `, during which it occurred ${occurrences} times` : ""}`;
-  if (untilMs === undefined) return `Since ${timeText(sinceMs)} (${span}). The fault is ongoing.`;
+  if (untilMs === undefined) return `Since ${about}${timeText(sinceMs)} (${span}). The fault is ongoing.`;
   const end = isCutShort
     ? "Monitoring stopped at that time, so the fault may have lasted longer."
     : "The fault has ended.";
-  return `From ${timeText(sinceMs)} to ${timeText(untilMs)} (${span}). ${end}`;
+  return `From ${about}${timeText(sinceMs)} to ${about}${timeText(untilMs)} (${span}). ${end}`;
 }
 
 function directionLines({ worst }: Finding, named: (node: string) => string): string[] {

@@ -10,7 +10,7 @@ import { firstNamesText, reportedFailures } from "../../beacon/diagnosis/summary
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { locationText } from "../../beacon/diagnosis/wording.js";
+import { aboutText, locationText } from "../../beacon/diagnosis/wording.js";
 import { percentText, timeText } from "../../base/text/figure-text.js";
 import { groupBy } from "../../base/group-by.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
@@ -20,6 +20,7 @@ import type { TableOptions } from "../terminal/columns.js";
 import { formatDuration, formatTimeSpan, pluralize, formatIsoTime } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { wrapWords } from "../terminal/wrap.js";
+import { withIncidentTimes } from "./fault-list.js";
 import { nodeFaultLines, outageLines } from "./outages.js";
 import {
   hostsText,
@@ -263,9 +264,10 @@ function statementOnEndedFault({ finding, sinceMs, untilMs }: EndedFault, nowMs:
       advice: ["No action is needed if that change was intended."],
     };
   const [since, until] = [sinceMs, untilMs].map((ms) => formatUtcTime(ms, nowMs));
+  const span = `${aboutText(finding)}${formatTimeSpan(untilMs - sinceMs)}`;
   return {
     text: `${locationText(finding)} is good again.`,
-    proof: [`It ${KINDS[kind].words.past} for ${formatTimeSpan(untilMs - sinceMs)}, ${since} to ${until} UTC.`],
+    proof: [`It ${KINDS[kind].words.past} for ${span}, ${since} to ${until} UTC.`],
     advice: ["Nothing to do now."],
   };
 }
@@ -321,9 +323,10 @@ export function verdictText(verdict: ClusterHealth, nowMs: number): string {
 
 /** Returns the top lines of a screen, wrapped to its width: the status line, the advice, and any other outages. */
 export function statusHeaderLines(
-  { nodes, silent, verdict, nowMs }: ClusterSnapshot,
+  { nodes, silent, verdict: signed, incidents = [], nowMs }: ClusterSnapshot,
   { columns, color }: TableOptions,
 ): string[] {
+  const verdict = withIncidentTimes(signed, incidents);
   const { look, advice } = displayedStatusLineOf(verdict, nowMs);
   const code = COLORS[look];
   const lost = verdict.faults.filter((fault) => fault.lost && (fault.silence || verdict.missed.length <= 2));

@@ -11,6 +11,7 @@ import {
 } from "../../beacon/trust/node-view.js";
 import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
 import { type TableOptions, stdoutTableOptions } from "../terminal/columns.js";
 import { printable } from "../terminal/printable.js";
 import { progressLine } from "../terminal/progress.js";
@@ -32,6 +33,8 @@ export interface OutputRenderers<D> {
    * the nodes.
    */
   readAlongside?: (source: ClusterSource, signal: AbortSignal) => Promise<void>;
+  /** Returns the incidents that `readAlongside` has read, so that the status line has their times. */
+  incidents?: () => readonly Incident[];
   /** The beacons alone make a useful output, so a Consul token need not read KV. */
   needsOnlyCatalog?: true;
   /** The command can show the nodes of several datacenters together. */
@@ -57,6 +60,7 @@ export interface ClusterReadResult {
   /** The dependencies that do not respond to the sidecar. */
   silent: readonly DependencyOutage[];
   verdict: ClusterHealth;
+  incidents?: readonly Incident[];
   /** The lines that say what the Consul token did not allow to check. */
   unchecked: readonly string[];
   warnings?: readonly string[] | undefined;
@@ -100,7 +104,7 @@ export class Listing<D extends object> {
     const nodes = sortNodes(selectNodes(all, this.#names).filter(passes), flags.sort);
     if (nodes.length === 0) for (const line of passes.hints?.(all) ?? []) hint(line);
     await renderers.check?.(nodes);
-    return { nodes, ...cluster };
+    return { nodes, incidents: renderers.incidents?.() ?? [], ...cluster };
   }
 
   document({ nodes, silent, verdict, warnings, overview }: ClusterReadResult) {

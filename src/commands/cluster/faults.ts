@@ -26,7 +26,7 @@ export default class ClusterFaults extends ReadingCommand {
   static override summary = "List recent network faults, incidents and moved allocations.";
   static override description =
     "Ongoing faults come first, followed by past faults from newest to oldest. " +
-    "Each row shows where the fault is, when it began and ended (UTC), and the measurements of its worst link. " +
+    "Each row shows where the fault is, when it began and ended (UTC), and its worst measurements. " +
     "A fault that returns within 30 minutes stays one incident, with one ID.\n\n" +
     "LEVEL is bad (raises an alert), degraded (worth checking) or info (a single interruption of a few " +
     "seconds).\n\n" +
@@ -94,6 +94,7 @@ export default class ClusterFaults extends ReadingCommand {
             this.logToStderr(note);
           }
         },
+        incidents: () => stored?.incidents ?? [],
         check: async (nodes) => {
           if (args.node === undefined) return;
           args.node = await withNomadName(nodes, args.node);
@@ -133,6 +134,7 @@ export default class ClusterFaults extends ReadingCommand {
       { ...flags, sort: "name" },
       {
         readAlongside: async (source) => void (stored = await readIncidents(source, { sinceMs: 0, id })),
+        incidents: () => stored?.incidents ?? [],
         check: async (nodes) => void find(nodes),
         text: (nodes, options) => {
           const { incident, signer } = find(nodes);
@@ -190,13 +192,18 @@ function chooseTimeFormatter({ columns }: TableOptions): (ms: number) => string 
 
 function faultTable(faults: readonly ListedFault[], options: TableOptions): string {
   const timeText = chooseTimeFormatter(options);
+  // A program may be parsing the times in a pipe.
+  const about = ({ approximate }: ListedFault): string => (approximate && options.columns !== Infinity ? "about " : "");
   const columns: Columns<ListedFault> = {
     since: {
       heading: "SINCE (UTC)",
       isLeftAligned: true,
-      cell: ({ sinceMs }) => (sinceMs === null ? "-" : timeText(sinceMs)),
+      cell: (fault) => (fault.sinceMs === null ? "-" : about(fault) + timeText(fault.sinceMs)),
     },
-    until: { isLeftAligned: true, cell: ({ untilMs }) => (untilMs === null ? "now" : timeText(untilMs)) },
+    until: {
+      isLeftAligned: true,
+      cell: (fault) => (fault.untilMs === null ? "now" : about(fault) + timeText(fault.untilMs)),
+    },
     level: {
       isLeftAligned: true,
       dropOrder: 1,

@@ -4,8 +4,9 @@
  */
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/link-state.js";
+import { commonEndMs } from "../../beacon/diagnosis/evidence/network.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
-import { KINDS } from "../../beacon/diagnosis/kinds.js";
+import { FAULT_CLASSIFICATION, type FindingKind, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { isOutage, type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { relationOf } from "../../beacon/incidents/relation.js";
@@ -45,7 +46,7 @@ export function waitForNodeMs(finding: Finding, { links, findings, undecided }: 
     return Math.min(LINK_WAIT_MS.max, Math.max(LINK_WAIT_MS.long, confirmingMs));
   }
   // A node that drops large packets or TCP may be unable to publish, and its peers check both only every two minutes.
-  if (finding.kind === "large-packets" || finding.kind === "tcp") return LINK_WAIT_MS.check;
+  if (KINDS[finding.kind].isTestedRarely) return LINK_WAIT_MS.check;
   // Behind a firewall, the links appear one by one as the sidecars start.
   if (finding.hint?.type === "never-worked") return LINK_WAIT_MS.long;
   const isShared = others.some(
@@ -79,12 +80,33 @@ export function statusOnLinks(incident: Incident, links: readonly LinkView[]): F
   const { finding, level } = incident;
   const isAlike = (issue: LinkIssue): boolean =>
     (issue.level === "bad" || level !== "bad") &&
-    relationOf({ finding: { ...finding, kind: issue.kind } }, incident) === "same" &&
+    isOfFamily(issue.kind, incident) &&
     (issue.kind !== finding.worst?.kind || sizeOf(issue) * FAR_WORSE_FACTOR > sizeOf(finding.worst));
   const own = links.filter((link) => isAt(finding, link));
   const recovered = own.filter((link) => !linkIssuesOf(link, {}).some(isAlike));
   if (own.length === 0) return "unknown";
   return recovered.length < own.length * RECOVERED_LINKS_RATIO ? "ongoing" : "ended";
+}
+
+/**
+ * Returns when the links at the incident's place recovered, if enough of them have. The signed history has that end
+ * only once all have.
+ */
+export function endOnLinks(incident: Incident, links: readonly LinkView[]): number | undefined {
+  const own = links.filter((link) => isAt(incident.finding, link));
+  const endOf = (end: LinkView["fromA"]): number[] => {
+    // A report has its active faults first, and then the most recently ended ones.
+    const last = end?.report.faults?.find(({ what }) => isOfFamily(FAULT_CLASSIFICATION[what].kind, incident));
+    const { untilMs = 0, isCutShort } = last ?? {};
+    return untilMs > incident.lastSinceMs && isCutShort !== true ? [untilMs] : [];
+  };
+  const recovered = own.map(({ fromA, fromB }) => [fromA, fromB].flatMap(endOf)).filter((ends) => ends.length > 0);
+  const isEnough = recovered.length > 0 && recovered.length >= own.length * RECOVERED_LINKS_RATIO;
+  return isEnough ? commonEndMs(recovered.flat(), incident.finding.kind) : undefined;
+}
+
+function isOfFamily(kind: FindingKind, incident: Incident): boolean {
+  return relationOf({ finding: { ...incident.finding, kind } }, incident) === "same";
 }
 
 export function isAt({ scope, nodes, sides }: Finding, { a, b }: LinkView): boolean {

@@ -16,7 +16,8 @@ import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js"
 import type { Core } from "../../feature.js";
 import { AgentRestarts } from "./notify/agent-restarts.js";
 import { UnannouncedRestarts } from "./notify/unannounced-restarts.js";
-import { type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
+import { endOnLinks, type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
+import { OutageLabels } from "./notify/outage-labels.js";
 import { Restarts } from "./restarts.js";
 import { SideEffectWaits } from "./side-effects.js";
 import { SustainedLoss } from "./sustained-loss.js";
@@ -36,6 +37,7 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
   const unannouncedRestarts = new UnannouncedRestarts();
   const loss = new SustainedLoss();
   const restarts = new Restarts();
+  const labels = new OutageLabels({ consul: core.agents.consul, clock });
   return async (signal) => {
     const nodes = await readAllNodes(core);
     const nowMs = clock.nowMs();
@@ -45,8 +47,9 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     const isConsulDown = verdict.silent.some(({ source }) => source !== "this-host");
     if (isConsulDown) return undefined;
     const rekeyed = verdict.refused.filter(({ node, trust }) => trust === "pin-conflict" && hasUnknownKey(watch, node));
+    await labels.refresh(self.nodeRef?.datacenter ?? "", signal);
     const present = [
-      ...loss.update(verdict.faults, links, nowMs),
+      ...loss.update(verdict.faults, links, nowMs).map((fault) => labels.label(fault, verdict.lostZones)),
       ...rekeyed.map(({ node }) => newKeyFault(node, nodes, nowMs)),
     ];
     const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
@@ -61,9 +64,9 @@ export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterD
     return {
       present,
       ended,
-      lostZones: verdict.lostZones,
       actions: await readActions([...present, ...ended], signal),
       statusOf: faultStatusLookup(nodes, links, restarts.update(nodes, clock.monoMs()), nowMs),
+      endOf: (incident) => endOnLinks(incident, links),
       isBeingLocated: (fault) =>
         awaitsSidecar(fault) ||
         awaitsBoundary(fault) ||

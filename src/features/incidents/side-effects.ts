@@ -2,9 +2,10 @@
  * Holds back the faults that a lossy boundary brings with it, so that the boundary's incident is the only one. Each is
  * reported if it outlasts its wait, or the loss.
  */
+import { FAR_WORSE_FACTOR } from "../../beacon/diagnosis/evidence/link-state.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { isSeenByAllMeasurers } from "../../beacon/diagnosis/summary/watched-hosts.js";
-import { HEAVY_LOSS_RATIO, isEffectOfLoss } from "../../beacon/incidents/relation.js";
+import { DISRUPTIVE_LOSS_RATIO, isExplainedByLoss, relationOf } from "../../beacon/incidents/relation.js";
 import { LINK_WAIT_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
@@ -12,6 +13,8 @@ import type { NodeView } from "../../beacon/trust/node-view.js";
 export class SideEffectWaits {
   /** The monotonic time since which each fault has been present without a break. */
   #firstSeenMs = new Map<string, number>();
+  /** The recent losses of more than one link, each with the monotonic time at which it was last present. */
+  readonly #widerLosses = new Map<string, { loss: Fault; seenAtMs: number }>();
 
   /** Takes the faults of one round. The returned function says whether a fault must still wait. */
   update(
@@ -21,28 +24,42 @@ export class SideEffectWaits {
   ) {
     const firstSeenMs = new Map(present.map(keyOf).map((key) => [key, this.#firstSeenMs.get(key) ?? monoMs]));
     this.#firstSeenMs = firstSeenMs;
+    this.#noteWiderLosses(present, monoMs);
     const heavy = present.length === 0 ? [] : linksWithHeavyLoss(links, nowMs - LINK_WAIT_MS.max);
     const shared = endsOfSharedLoss(heavy);
     const waitedMs = (fault: Fault): number => monoMs - (firstSeenMs.get(keyOf(fault)) ?? monoMs);
     const waitMs = (fault: Fault): number => {
       const { finding, condition } = fault;
       const isConfirmedByConsul = condition !== undefined && condition !== "silent";
-      const isLocal = finding.scope === "link" || (finding.scope === "host" && finding.kind !== "loss");
-      if (isConfirmedByConsul || !isLocal || !isEffectOfLoss(finding)) return 0;
-      const isOfLossyNode = finding.scope === "host" && heavy.some((ends) => ends.includes(finding.nodes[0] ?? ""));
-      if (!finding.nodes.every((node) => shared.has(node))) return isOfLossyNode ? LINK_WAIT_MS.short : 0;
+      if (isConfirmedByConsul || (finding.scope === "host" && finding.kind === "loss")) return 0;
+      if (!heavy.some((ends) => isExplainedByLoss(finding, { nodes: ends }))) return 0;
+      if (!finding.nodes.every((node) => shared.has(node))) return finding.scope === "host" ? LINK_WAIT_MS.short : 0;
       // A link counts as flapping for as long as the loss lasts.
       if (finding.kind === "flapping") return Infinity;
-      // A loss that has been a link's own from its start may be the first news. Others are slow to notice a repair.
-      const ageMs = nowMs - (finding.sinceMs ?? nowMs);
-      const isFirstNews = finding.kind === "loss" && ageMs - waitedMs(fault) < LOCATING_MS;
-      return isFirstNews ? LINK_WAIT_MS.check : LINK_WAIT_MS.max;
+      if (finding.kind !== "loss") return LINK_WAIT_MS.max;
+      // A link whose loss was a part of a wider one may only be slow to notice the repair.
+      const wasHidden = nowMs - (finding.sinceMs ?? nowMs) - waitedMs(fault) >= LOCATING_MS;
+      return wasHidden && this.#wasPartOfWiderLoss(fault) ? LINK_WAIT_MS.max : LINK_WAIT_MS.check;
     };
     // Handshakes show a lossy boundary sooner than the links do, but only from one of its sides.
     const awaitsLinks = ({ finding }: Fault): boolean =>
       nowMs - (finding.sinceMs ?? 0) < LINK_WAIT_MS.check && !isSeenByAllMeasurers(finding, nodes);
     return (fault: Fault): boolean =>
       fault.finding.hint?.type === "target-host" ? awaitsLinks(fault) : waitedMs(fault) < waitMs(fault);
+  }
+
+  #noteWiderLosses(present: readonly Fault[], monoMs: number): void {
+    for (const loss of present.filter(({ finding }) => finding.kind === "loss" && finding.scope !== "link"))
+      this.#widerLosses.set(keyOf(loss), { loss, seenAtMs: monoMs });
+    for (const [key, { seenAtMs }] of this.#widerLosses)
+      if (monoMs - seenAtMs > LINK_WAIT_MS.max) this.#widerLosses.delete(key);
+  }
+
+  #wasPartOfWiderLoss(fault: Fault): boolean {
+    const ratioOf = ({ finding }: Fault): number => finding.worst?.lossRatio ?? 0;
+    return [...this.#widerLosses.values()].some(
+      ({ loss }) => relationOf(fault, loss) === "narrower" && ratioOf(fault) < FAR_WORSE_FACTOR * ratioOf(loss),
+    );
   }
 }
 
@@ -52,7 +69,7 @@ function linksWithHeavyLoss(links: readonly LinkView[], afterMs: number): string
     .filter(({ fromA, fromB }) =>
       [...(fromA?.report.faults ?? []), ...(fromB?.report.faults ?? [])].some(
         ({ what, lossRatio = 0, untilMs = Infinity }) =>
-          what === "loss" && lossRatio >= HEAVY_LOSS_RATIO && untilMs > afterMs,
+          what === "loss" && lossRatio >= DISRUPTIVE_LOSS_RATIO && untilMs > afterMs,
       ),
     )
     .map(({ a, b }) => [a.name, b.name]);

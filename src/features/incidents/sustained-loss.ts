@@ -39,11 +39,14 @@ export class SustainedLoss {
     for (const [place, samples] of this.#samplesByPlace)
       if (samples.every(({ atMs }) => nowMs - atMs > RETURN_WINDOW_MS)) this.#samplesByPlace.delete(place);
     const lossy = links.filter((link) => reportsOf(link).some(namesLoss));
+    const local = faults.flatMap(({ finding }) => (finding.kind === "loss" && isLocal(finding) ? finding : []));
     return faults.map((fault) => {
       const { finding } = fault;
       const { scope, level, nodes, sides, worst } = finding;
       if (worst?.kind !== "loss") return fault;
-      const reports = lossy.filter((link) => isAt(finding, link)).flatMap(reportsOf);
+      // A node or a link with a loss of its own must not raise the figure of a boundary or of the cluster.
+      const hasOtherCause = (link: LinkView): boolean => !isLocal(finding) && local.some((one) => isAt(one, link));
+      const reports = lossy.filter((link) => isAt(finding, link) && !hasOtherCause(link)).flatMap(reportsOf);
       const place = JSON.stringify([scope, level, sides === undefined ? nodes.toSorted() : sides[0].label]);
       const sample = { atMs: nowMs, ofNamingEnds: lossOf(reports.filter(namesLoss)), ofAllEnds: lossOf(reports) };
       const samples = [...(this.#samplesByPlace.get(place) ?? []), sample].slice(-EARLY_SAMPLES);
@@ -53,6 +56,10 @@ export class SustainedLoss {
       return { ...fault, finding: { ...finding, worst: { ...withLoss(worst, lossRatio), isEarly } } };
     });
   }
+}
+
+function isLocal({ scope }: Fault["finding"]): boolean {
+  return scope === "host" || scope === "link";
 }
 
 function figureOf(samples: readonly Sample[]): { lossRatio: number; isEarly: boolean } {

@@ -39,6 +39,8 @@ export interface Observation {
   isBeingLocated: (fault: Fault) => boolean;
   /** Returns whether the links at the incident's place still have its fault. */
   statusOf?: (incident: Incident) => FaultStatus;
+  /** Returns the time of the first good probe after the incident's fault, if its links have signed that. */
+  endOf?: (incident: Incident) => number | undefined;
   /** Gets each fault for which the limits leave no room. */
   onLeftOut?: (fault: Fault | EndedFault) => void;
   actions: readonly IncidentAction[];
@@ -179,10 +181,10 @@ class Round {
       narrowedAtMs: _,
       silence: __,
       ...rest
-    } = isOngoing(incident) && !isNewOutage ? incident : returned(incident, atMs);
+    } = isOngoing(incident) && !isNewOutage ? withEarliestStart(incident, sinceMs) : returned(incident, atMs);
     // A closed group that returns can have other nodes.
     const finding = !isOngoing(incident) && hint?.type === "group" ? { ...rest.finding, hint } : rest.finding;
-    const continued = withWorst({ ...rest, finding, level, ...omitUndefined({ silence: fault.silence }) }, fault);
+    const continued = withWorst({ ...rest, finding, level, ...circumstancesOf(fault) }, fault);
     this.#put(withInterruptions(withTraces(continued, [fault, incident]), fault), true);
   }
 
@@ -195,7 +197,8 @@ class Round {
     // Peers give up on a dead node after some minutes. If it has returned since, that was not the end of its outage.
     const signed = signedEnd?.isCutShort && isBack && incident.condition !== undefined ? undefined : signedEnd;
     const isUnmeasured = (scope === "host" || scope === "link") && !isBack;
-    const untilMs = Math.max(incident.lastSinceMs, Math.min(signed?.untilMs ?? Infinity, narrowedAtMs));
+    const endMs = this.observation.endOf?.(incident) ?? signed?.untilMs ?? Infinity;
+    const untilMs = Math.max(incident.lastSinceMs, Math.min(endMs, narrowedAtMs));
     const isCutShort = isUnmeasured ? true : signed?.isCutShort;
     const hasLeft = incident.condition !== undefined && !nodes.some(isMember);
     const told = hasLeft ? rest.told && withoutQuietTime(rest.told) : undefined;
@@ -209,7 +212,8 @@ class Round {
     return isMeasured(node) || ((condition === "down" || condition === "cut-off") && hasRejoined(node));
   }
 
-  #create({ finding, condition, silence }: Fault, sinceMs: number): Incident {
+  #create(fault: Fault, sinceMs: number): Incident {
+    const { finding, condition } = fault;
     const isTaken = (id: string): boolean => this.#open.has(id) || this.#settled.some((one) => one.id === id);
     let id = idOf(finding, sinceMs, 0);
     for (let attempt = 1; isTaken(id); attempt += 1) id = idOf(finding, sinceMs, attempt);
@@ -222,7 +226,7 @@ class Round {
       sinceMs,
       occurrences: 1,
       lastSinceMs: sinceMs,
-      silence,
+      ...circumstancesOf(fault),
       actions: [],
     });
   }
@@ -285,6 +289,10 @@ function idOf({ kind, scope, nodes, sides }: Finding, sinceMs: number, attempt: 
   );
 }
 
+function circumstancesOf({ silence, lostZone, service }: Fault) {
+  return omitUndefined({ silence, lostZone, service });
+}
+
 function isOngoing({ untilMs }: Incident): boolean {
   return untilMs === undefined;
 }
@@ -303,8 +311,18 @@ function isWithin(ms: number, limitMs: number): boolean {
   return ms >= 0 && ms <= limitMs;
 }
 
+/**
+ * The first link to confirm a fault need not have had its first bad probe. The start stays within its day, because the
+ * incident's key in Consul has the date.
+ */
+function withEarliestStart(incident: Incident, sinceMs: number): Incident {
+  const isSameDay = Math.floor(sinceMs / DAY_MS) === Math.floor(incident.sinceMs / DAY_MS);
+  const isEarlier = incident.occurrences === 1 && isWithin(incident.sinceMs - sinceMs, LOCATING_MS);
+  return isEarlier && isSameDay ? { ...incident, sinceMs, lastSinceMs: sinceMs } : incident;
+}
+
 function returned(incident: Incident, atMs: number): Incident {
-  const { untilMs: _, isCutShort: __, ...ongoing } = incident;
+  const { untilMs: _, isCutShort: __, lostZone: ___, ...ongoing } = incident;
   return { ...ongoing, occurrences: incident.occurrences + 1, lastSinceMs: atMs };
 }
 

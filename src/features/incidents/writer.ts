@@ -13,7 +13,6 @@ import type { Clock } from "../../runtime/clock.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import type { Lease } from "./lease.js";
 import { needsMessage } from "./limits.js";
-import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import type { Notifier } from "./notify/notifier.js";
 import { fitIncident } from "./store/documents.js";
 import type { IncidentStore } from "./store/incident-store.js";
@@ -26,9 +25,7 @@ export interface WriterDeps {
   logger: Pick<Logger, "info" | "warn">;
   signing: () => SigningContext | undefined;
   /** Resolves with undefined if the cluster's records are not current. Rejects with ConsulError. */
-  observe: (
-    signal: AbortSignal,
-  ) => Promise<(Omit<Observation, "previous"> & { lostZones?: ClusterHealth["lostZones"] }) | undefined>;
+  observe: (signal: AbortSignal) => Promise<Omit<Observation, "previous"> | undefined>;
   /** The notifier keeps its state in the incidents, so that the next writer knows what remains to be told. */
   notifier: Pick<Notifier, "outboxOf" | "offer" | "standBy"> | undefined;
 }
@@ -100,7 +97,7 @@ export class Writer {
       const isRecent = (fault: Fault | EndedFault) => !("untilMs" in fault && isSettled(fault, clock.nowMs()));
       const stored = store.incidents().map((one) => this.#withoutRepeats(one, isNewTerm));
       if (lease.isHeldByOther) notifier?.standBy();
-      else notifier?.offer(stored, this.#leftOut.filter(needsMessage).filter(isRecent), observation?.lostZones);
+      else notifier?.offer(stored, this.#leftOut.filter(needsMessage).filter(isRecent));
     }
   }
 

@@ -25,7 +25,13 @@ export interface Heard {
   post: number;
   id: string;
   status: string;
-  finding: Pick<Finding, "scope" | "nodes"> & { kind: string; untilMs?: number | null; occurrences?: number };
+  finding: Pick<Finding, "scope" | "nodes"> & {
+    kind: string;
+    sides?: { zone: string | null }[] | null;
+    sinceMs: number;
+    untilMs?: number | null;
+    occurrences?: number;
+  };
 }
 
 export interface Night {

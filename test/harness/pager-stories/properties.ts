@@ -5,7 +5,7 @@ import { kindOf, msOf, nodesOf } from "./records.js";
 
 type Subject = Heard["finding"];
 
-const keyOf = ({ kind, scope, nodes }: Subject): string =>
+const keyOf = ({ kind, scope, nodes }: Pick<Subject, "kind" | "scope" | "nodes">): string =>
   `${kind === "sidecar-down" ? "no-answer" : kind} ${scope === "host" || scope === "link" ? nodes.toSorted().join() : "wide"}`;
 
 export const heardText = ({ minute, status, id, finding }: Heard): string =>
@@ -27,6 +27,14 @@ function canDeliver({ troubles }: Story, minute: number): boolean {
 const minutesFrom = (first: number, count: number) => Array.from({ length: count }, (_, i) => first + i);
 const lastWords = (heard: Heard[]) => [...new Map(heard.map((one) => [one.id, one])).values()];
 const hasReturned = ({ finding }: Heard): boolean => (finding.occurrences ?? 1) > 1;
+const isOfLiarsLink = ({ finding }: Heard): boolean => finding.scope === "link" && finding.nodes.includes(nameOf(LIAR));
+
+/** Among many dead nodes, the liar's links can look like a boundary, which is not that between the zones. */
+function withoutFalseBoundaries({ story, heard }: Night): Heard[] {
+  const isFalse = ({ scope, sides, sinceMs }: Subject): boolean =>
+    scope === "boundary" && sides?.[0]?.zone === null && isDuring(story.troubles.liar, (sinceMs - msOf(0)) / 60_000);
+  return heard.filter(({ finding }) => !isFalse(finding));
+}
 
 export const PROPERTIES: Record<string, (night: Night) => string[]> = {
   "a bad fault of three minutes is told within five": ({ story, named, heard }) => {
@@ -38,7 +46,12 @@ export const PROPERTIES: Record<string, (night: Night) => string[]> = {
           minutesFrom(first, 5).every((minute) => canDeliver(story, minute)),
       );
       if (since === undefined) return true;
-      const words = heard.filter(({ finding, minute }) => keyOf(finding) === key && minute <= since + 5);
+      // A liar makes each link look like the beginning of a lossy zone, and a new writer waits for that zone again.
+      const isWaitRepeated = minutesFrom(since, 5).some(
+        (minute) => isDuring(story.troubles.liar, minute) && story.troubles["writer-clock"]?.from === minute,
+      );
+      const dueBy = since + (isWaitRepeated ? 7 : 5);
+      const words = heard.filter(({ finding, minute }) => keyOf(finding) === key && minute <= dueBy);
       const last = words.findLast(({ minute }) => minute < fault.from);
       // An incident that has returned stays firing for 30 minutes, and so does one whose pause nobody could see.
       const isUnbroken = !canDeliver(story, fault.from - 1) || namedKeys[fault.from - 1]?.has(key);
@@ -62,15 +75,20 @@ export const PROPERTIES: Record<string, (night: Night) => string[]> = {
         .map(({ until }) => until);
       return hasReturned(last) && (ends.length === 0 || Math.max(last.minute, ...ends) + 35 > story.minutes);
     };
-    return lastWords(heard)
-      .filter((last) => last.status === "firing" && last.finding.occurrences !== undefined)
-      .filter((last) => !lasting.includes(keyOf(last.finding)) && !isResting(last))
-      .map(heardText);
+    return (
+      lastWords(heard)
+        .filter((last) => last.status === "firing" && last.finding.occurrences !== undefined)
+        .filter((last) => !lasting.includes(keyOf(last.finding)) && !isResting(last))
+        // A restore erases an incident. The signed history brings back an honest fault, but not a lie.
+        .filter((last) => !(isOfLiarsLink(last) && isDuring(story.troubles.snapshot, last.minute)))
+        .map(heardText)
+    );
   },
 
-  "nothing is resolved while it lasts": ({ story, heard }) =>
-    heard
+  "nothing is resolved while it lasts": (night) =>
+    withoutFalseBoundaries(night)
       .filter(({ status, finding, minute }) => {
+        const { story, heard } = night;
         // The diagnosis can draw a second boundary for one fault, which is not resolved while the first one fires.
         const words = heard.filter((one) => one.minute <= minute && keyOf(one.finding) === keyOf(finding));
         if (keyOf(finding).endsWith("wide") && lastWords(words).some((one) => one.status === "firing")) return false;
@@ -82,14 +100,15 @@ export const PROPERTIES: Record<string, (night: Night) => string[]> = {
       })
       .map(heardText),
 
-  "a silenced fault is not told": ({ story, heard }) => {
-    const silenced = story.faults.filter(({ isSilenced }) => isSilenced).flatMap(keysOf);
-    return heard.filter(({ finding }) => silenced.includes(keyOf(finding))).map(heardText);
+  "a silenced fault is not told": (night) => {
+    const silenced = night.story.faults.filter(({ isSilenced }) => isSilenced).flatMap(keysOf);
+    return withoutFalseBoundaries(night)
+      .filter(({ finding }) => silenced.includes(keyOf(finding)))
+      .map(heardText);
   },
 
   "one node causes no flood, no failed round and no deletion": ({ heard, damage }) => {
-    const ofLiar = heard.filter(({ finding }) => finding.scope === "link" && finding.nodes.includes(nameOf(LIAR)));
-    const { size } = new Set(ofLiar.map(({ id }) => id));
+    const { size } = new Set(heard.filter(isOfLiarsLink).map(({ id }) => id));
     return [...damage, ...(size > 16 ? [`${size} incidents of the liar were told`] : [])];
   },
 

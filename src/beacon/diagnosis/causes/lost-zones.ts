@@ -45,10 +45,20 @@ function zoneOf({ state, presumedZone }: NodeView): string | undefined {
 }
 
 export function lostZoneWords({ zone, nodes }: LostZone) {
-  const names = nodes.length > MAX_NAMED_NODES ? `Its ${nodes.length} nodes` : listText(nodes);
   return {
     text: `${labelText("Zone", zone)} is down or cut off.`,
-    proof: `${names} do not answer.`,
+    proof: unresponsiveText(nodes, `Its ${nodes.length} nodes`),
     cure: `Check the power and the uplinks of ${labelText("zone", zone)}, or your provider's status page.`,
   };
+}
+
+/** Takes the zone with the nodes that have not returned. */
+export function lostZonePastText({ zone, nodes }: LostZone): string {
+  const text = `${labelText("Zone", zone)} was down or cut off.`;
+  return nodes.length === 0 ? text : `${text} ${unresponsiveText(nodes, `${nodes.length} of its nodes`, "still ")}`;
+}
+
+function unresponsiveText(nodes: readonly string[], ifMany: string, adverb = ""): string {
+  const names = nodes.length > MAX_NAMED_NODES ? ifMany : listText(nodes);
+  return `${names} ${adverb}${nodes.length === 1 ? "does" : "do"} not answer.`;
 }

@@ -20,6 +20,10 @@ export interface Fault {
   condition?: NodeCondition;
   /** Present while a silence covers the fault. An incident keeps it if the fault ends under it. */
   silence?: Pick<Silence, "id" | "mode" | "reason" | "untilMs">;
+  /** The zone of an unresponsive node, if all of it has failed. Only the writer of the incidents sets it. */
+  lostZone?: string;
+  /** The policy's target that an unresponsive node runs, such as a database. Only the writer sets it. */
+  service?: string;
 }
 
 export interface PresentFault extends Fault {

@@ -1,20 +1,23 @@
 /** Builds the JSON that the receiver gets (docs/how-to/get-notified.md). Pure. */
-import { type LostZone, lostZoneWords } from "../../../beacon/diagnosis/causes/lost-zones.js";
+import { type LostZone, lostZonePastText, lostZoneWords } from "../../../beacon/diagnosis/causes/lost-zones.js";
 import { NO_WRITES_CURE } from "../../../beacon/diagnosis/causes/node-causes.js";
 import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
+import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
-import { adviceText, causeWordsOf } from "../../../beacon/diagnosis/wording.js";
+import { aboutText, adviceText, causeWordsOf } from "../../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
-import type { Incident } from "../../../beacon/incidents/incident.js";
+import { type Incident, isNodeOutage } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import {
   faultText as presentText,
   incidentText,
   listedKindOf,
   returnsText,
+  serviceText,
   textWithWorst,
   worstText,
 } from "../../../beacon/incidents/wording.js";
+import { groupBy } from "../../../base/group-by.js";
 import { formatSinceUtc, formatUtcTime } from "../../../base/text/time-text.js";
 import { escapeCharacter, UNSAFE_CHARACTERS } from "../../../runtime/unsafe-text.js";
 import type { MessageStatus } from "../../../beacon/incidents/outbox.js";
@@ -25,7 +28,7 @@ import type { OpenNotice } from "./notice-file.js";
 export interface DueMessage {
   incident: Incident;
   status: MessageStatus;
-  /** The zone of the incident's node, if all of it has failed. */
+  /** The zone with which the incident's node has failed, and those of its nodes that are still unresponsive. */
   zone?: LostZone | undefined;
 }
 
@@ -95,33 +98,51 @@ function shortText({ text }: Message): string {
   return text.slice(0, text.lastIndexOf("\n", MAX_SHORT_TEXT_CHARS - end.length - 1) + 1) + end;
 }
 
-export function isAboutLostNode({ incident: { finding } }: DueMessage): boolean {
-  return finding.scope === "host" && finding.kind === "no-answer";
+export function isAboutLostNode({ incident }: DueMessage): boolean {
+  return isNodeOutage(incident);
 }
 
 export function incidentMessage(due: DueMessage, from: Sender, nowMs: number): Message {
   const { incident, status } = due;
   const { id, finding, sinceMs, untilMs } = incident;
   const returns = untilMs === undefined ? returnsText({ ...incident, kind: finding.kind }, nowMs) : undefined;
+  const timeText = (ms: number): string => `${aboutText(finding)}${formatUtcTime(ms, nowMs)}`;
+  const end = untilMs === undefined || incident.isCutShort ? "" : ` and ended at ${timeText(untilMs)}`;
   const lines = [
-    ...headlines(heading(status, from), [due], textWithWorst(incident)),
+    ...headlines(status, from, [due], textWithWorst(incident)),
     // The advice marks commands with backticks, which would be escaped.
     status === "firing" ? adviceOn(incident).replaceAll("`", "") : "",
     noRecoveryText(due),
     status === "resolved" && untilMs === undefined && incident.level !== "bad"
       ? "The fault has eased from bad to degraded."
       : "",
-    `It began at ${formatUtcTime(sinceMs, nowMs)} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
+    `It began at ${timeText(sinceMs)}${end} UTC${returns ? ` (${returns})` : ""}. Details: hypercore cluster faults --id ${id}`,
   ];
   return message({ id, status, finding: findingJson(incident) }, from, lines);
 }
 
-/** A lost zone comes before the message's own `text`, because it is the cause of its nodes' outages. */
-function headlines(prefix: string, due: readonly DueMessage[], text: string): string[] {
-  const outages = due.filter((one) => one.status === "firing" && isAboutLostNode(one));
-  const zones = [...new Set(outages.flatMap(({ zone }) => zone ?? []))].slice(0, MAX_SUMMARY_LINES).map(lostZoneWords);
-  const [first, ...others] = [...zones.map((words) => `${words.text} ${words.proof} ${words.cure}`), text];
-  return [`${prefix} ${first}`, ...others];
+/**
+ * A lost zone comes before the message's own `text`, because it is the cause of its nodes' outages. The hosts of
+ * databases follow it, so that a long list of nodes cannot hide them.
+ */
+function headlines(status: MessageStatus, from: Sender, due: readonly DueMessage[], text: string): string[] {
+  const zonesOf = (messages: readonly DueMessage[]): string[] =>
+    groupBy(messages, ({ zone }) => zone?.zone).flatMap(([one]) => zoneText(one) ?? []);
+  const zones = zonesOf(due.filter((one) => one.status === status));
+  const [first, ...others] = [...zones.slice(0, MAX_SUMMARY_LINES), text];
+  const remarks = [
+    ...due.flatMap(({ incident }) => serviceText(incident) ?? []),
+    ...zonesOf(due.filter((one) => one.status !== status)),
+  ];
+  return [`${heading(status, from)} ${first}`, ...others, ...remarks.slice(0, MAX_SUMMARY_LINES)];
+}
+
+function zoneText({ zone, status }: DueMessage): string | undefined {
+  if (zone === undefined) return undefined;
+  // A `firing` that the receiver has held up can be sent after the zone's return.
+  if (status === "resolved" || zone.nodes.length === 0) return lostZonePastText(zone);
+  const { text, proof, cure } = lostZoneWords(zone);
+  return `${text} ${proof} ${cure}`;
 }
 
 function lacksRecovery({ incident, status }: DueMessage): boolean {
@@ -152,7 +173,7 @@ export function summaryMessage(due: readonly DueMessage[], from: Sender): Messag
   const status = firing.length > 0 ? "firing" : "resolved";
   const counts = `Summary of incidents: ${firing.length} firing, ${resolved.length} resolved.`;
   const entries = [...summaryLines(firing, "firing"), ...summaryLines(resolved, "resolved")];
-  const lines = [...headlines(heading(status, from), firing, counts), ...firstLines(entries)];
+  const lines = [...headlines(status, from, latest, counts), ...firstLines(entries)];
   const incidents = due.map(({ incident, status }) => ({ id: incident.id, status, finding: findingJson(incident) }));
   return message({ id: "summary", status, finding: null, incidents }, from, lines);
 }
@@ -313,6 +334,7 @@ function findingJson(incident: Incident) {
     sinceMs,
     untilMs,
     cutShort: isCutShort,
+    approximate: KINDS[finding.kind].isTestedRarely === true,
     occurrences,
     figures: faultMeasurementsJson(worst, shareRatio),
     text: incidentText(incident),

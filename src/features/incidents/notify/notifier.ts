@@ -69,7 +69,8 @@ export class Notifier {
   /** The monotonic time at which each due message about an unresponsive node was offered, by ID. */
   #groupedAtMs = new Map<string, number>();
   #leftOut: readonly Fault[] = [];
-  #lostZones: readonly LostZone[] = [];
+  /** The incidents that have begun with the loss of a zone, and last. */
+  #inLostZones: readonly Incident[] = [];
   readonly #consulNotice: Notice;
   /** The last notice about Consul named this outage. */
   #toldOutage: DependencyOutage | undefined;
@@ -121,10 +122,10 @@ export class Notifier {
    * Takes the incidents as they are stored, so that a message has an ID that the next sender knows too. `leftOut` has
    * the bad faults without an incident.
    */
-  offer(stored: readonly Incident[], leftOut: readonly Fault[] = [], lostZones: readonly LostZone[] = []): void {
+  offer(stored: readonly Incident[], leftOut: readonly Fault[] = []): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
     this.#leftOut = leftOut;
-    this.#lostZones = lostZones;
+    this.#inLostZones = stored.filter(({ lostZone, untilMs }) => lostZone !== undefined && untilMs === undefined);
     // A count that outlived its purpose would swallow the messages of an incident from a restored snapshot.
     const counts = new Map(stored.map(({ id, told }) => [id, told?.sent]));
     for (const [id, sent] of this.#sentById) if ((counts.get(id) ?? sent) >= sent) this.#sentById.delete(id);
@@ -236,9 +237,15 @@ export class Notifier {
       .toSorted((a, b) => a.sinceMs - b.sinceMs)
       .flatMap((incident) => {
         const { sent = 0, due = [] } = this.#withSent(incident) ?? {};
-        const zone = this.#lostZones.find(({ nodes }) => incident.finding.nodes.some((node) => nodes.includes(node)));
+        const zone = this.#lostZoneOf(incident);
         return due.map((status, index) => ({ incident, status, zone, number: sent + index + 1 }));
       });
+  }
+
+  #lostZoneOf({ lostZone: zone }: Incident): LostZone | undefined {
+    if (zone === undefined) return undefined;
+    const outages = this.#inLostZones.filter(({ lostZone }) => lostZone === zone);
+    return { zone, nodes: outages.flatMap(({ finding }) => finding.nodes).sort() };
   }
 
   #withSent({ id, told }: Incident): Outbox | undefined {

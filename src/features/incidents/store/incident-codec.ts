@@ -88,6 +88,8 @@ export const storedIncident: Field<Incident> = object({
     hint: optional(field(readHint)),
   }),
   condition: optional(stringEnum(NODE_CONDITIONS)),
+  lostZone: lenient(text),
+  service: lenient(text),
   level,
   sinceMs: time,
   untilMs: optional(time),

@@ -196,7 +196,7 @@ describe("statusLineOf", () => {
       "two bad links of one host",
       { faults: { "1-3": { ...slow, rttUs: 42_000 }, "3-4": slow } },
       "node-1 ↔ node-3 and node-3 ↔ node-4 are slow.",
-      "2 of 10 links are bad, all with node-3 at one end. Worst: node-1 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
+      "2 of 10 links are bad, all with node-3 at one end. Worst now: node-1 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
       "Check the path of node-1 ↔ node-3 and node-3 ↔ node-4: cables, switches, routes.",
     ],
     [
@@ -206,7 +206,7 @@ describe("statusLineOf", () => {
         nodes: { 3: running("web", "cron") },
       },
       "node-3 is slow.",
-      "4 of 10 links are bad, all with node-3 at one end. Worst: node-2 ↔ node-3, 42 ms (usually 0.5 ms) since 02:41:07 UTC.",
+      "4 of 10 links are bad, all with node-3 at one end. Worst now: node-2 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
       "Check node-3 first. 2 workloads run there: web, cron.",
     ],
     [

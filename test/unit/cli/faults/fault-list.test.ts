@@ -1,7 +1,7 @@
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import { listFaults } from "../../../../src/cli/faults/fault-list.js";
+import { listFaults, withIncidentTimes } from "../../../../src/cli/faults/fault-list.js";
 import { topText } from "../../../../src/cli/listings/top.js";
 import { at, down, ended, fault } from "../../features/incidents/some-faults.js";
 
@@ -28,10 +28,10 @@ function past(nodes: string[], kind: Fault["finding"]["kind"], sinceS: number, u
 }
 
 describe("listFaults", () => {
-  test("an ongoing fault has its present figures, and the ID and beginning of its incident", () => {
+  test("an ongoing fault has the ID, the beginning and the size of its incident", () => {
     const faults = [fault(["a"], 300, { lossRatio: 0.05 }), fault(["b"], 590)];
     expect(listFaults(verdictWith({ faults }), [incident(fault(["a"], 0, { lossRatio: 0.3 }))])).toMatchObject([
-      { id: "3f9a1c07", sinceMs: at(0), untilMs: null, figures: { lossPercent: 5 } },
+      { id: "3f9a1c07", sinceMs: at(0), untilMs: null, figures: { lossPercent: 30 } },
       { id: null, sinceMs: at(590) },
     ]);
   });
@@ -49,6 +49,26 @@ describe("listFaults", () => {
     expect(listFaults(verdictWith({ ended: [past(["a"], "loss", 0, 540)] }), stored)).toMatchObject([
       { id: "3f9a1c07", untilMs: at(540), text: "a lost packets for 9 min." },
     ]);
+  });
+});
+
+describe("withIncidentTimes", () => {
+  test("gives the last occurrence its incident's start and end, and leaves other faults alone", () => {
+    const spans = [
+      ["a", 310, 560],
+      ["a", 0, 60],
+      ["b", 310, 560],
+    ] as const;
+    const verdict = verdictWith({ ended: spans.map(([node, from, to]) => past([node], "large-packets", from, to)) });
+    const times = { occurrences: 2, lastSinceMs: at(300), untilMs: at(470) };
+    const { ended: all } = withIncidentTimes(verdict, [incident(fault(["a"], 0, { kind: "large-packets" }), times)]);
+    expect(all.map(({ sinceMs, untilMs }) => [sinceMs, untilMs])).toEqual(
+      [
+        [300, 470],
+        [0, 60],
+        [310, 560],
+      ].map((span) => span.map(at)),
+    );
   });
 });
 

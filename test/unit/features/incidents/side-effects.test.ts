@@ -64,8 +64,29 @@ describe("a lossy zone", () => {
     TIMEOUT_MS,
   );
 
+  test.each([
+    { fault: "dead", isCut: () => true, lossRatio: 0.1, ends: [1, 3] },
+    { fault: "flapping", isCut: (seconds: number) => seconds % 30 < 6, lossRatio: 0.1, ends: [1, 3] },
+    { fault: "dead", isCut: () => true, lossRatio: 0.3, ends: [1, 2] },
+    { fault: "flapping", isCut: (seconds: number) => seconds % 30 < 6, lossRatio: 0.3, ends: [2, 4] },
+  ])(
+    "that loses $lossRatio lets a $fault link between the healthy nodes $ends be announced within two minutes",
+    async ({ isCut, lossRatio, ends }) => {
+      const { zone, after } = await lossyZone(lossRatio);
+      const { network } = zone;
+      const [lossy, startMs] = [network.impairment, network.time.nowMs()];
+      network.impairment = (packet) =>
+        ends.includes(packet.from) && ends.includes(packet.to) && isCut((network.time.nowMs() - startMs) / 1_000)
+          ? undefined
+          : lossy(packet);
+      const names = expect.stringMatching(`^firing( host-[${ends.join("")}]){2}$`);
+      expect(await after(2)).toEqual(["firing boundary", names]);
+    },
+    TIMEOUT_MS,
+  );
+
   test(
-    "does not hide a link that dies meanwhile",
+    "does not hide a lossy link that dies meanwhile",
     async () => {
       const { zone, after } = await lossyZone(0.25);
       const { network } = zone;

@@ -7,6 +7,8 @@ import { keptOf, MAX_SETTLED_INCIDENTS } from "../../../../src/features/incident
 import { type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { at, down, ended, fault } from "./some-faults.js";
 
+const MIDNIGHT_S = (86_400_000 - (at(0) % 86_400_000)) / 1_000;
+
 /** Runs the tracker every five seconds. */
 class Night {
   incidents: Incident[] = [];
@@ -140,6 +142,32 @@ describe("trackIncidents", () => {
       .pass(60, down("b", 80, "sidecar-down"));
     expect(night.texts).toEqual(["The sidecar on b is down.", "a ↔ b does not answer."]);
     expect(night.incidents.map(({ sinceMs }) => sinceMs)).toEqual([at(0), at(80)]);
+  });
+
+  test.each([
+    ["an earlier probe of another link", 600, 570, 570],
+    ["no probe from long before", 600, 400, 600],
+    ["no probe from before midnight, which would change its key", MIDNIGHT_S + 10, MIDNIGHT_S - 10, MIDNIGHT_S + 10],
+  ])("takes as the start %s, and keeps the ID", (_, firstS, earlierS, expectedS) => {
+    const night = new Night(firstS).pass(20, fault(["a"], firstS));
+    const id = night.incidents[0]?.id;
+    expect(night.pass(20, fault(["a"], earlierS)).incidents).toMatchObject([{ id, sinceMs: at(expectedS) }]);
+  });
+
+  test("keeps a node's lost zone after the rest of it has returned, but not for its next outage", () => {
+    const night = new Night().pass(20, down("a", 0)).pass(60, { ...down("a", 0), lostZone: "west", service: "db" });
+    expect(night.pass(60, down("a", 0)).pass(20).incidents).toMatchObject([{ lostZone: "west", service: "db" }]);
+    expect(night.pass(20, down("a", 160)).incidents.map(({ lostZone }) => lostZone)).toEqual([undefined]);
+  });
+
+  test("records a link's heavy loss that no writer saw, although the network has a slight one", () => {
+    const slight = fault([], 0, { scope: "cluster", level: "degraded", lossRatio: 0.004 });
+    const night = new Night().pass(600, slight);
+    night.rest.ended = [
+      ended(fault(["a", "b"], 100, { lossRatio: 0.3 }), 400),
+      ended(fault(["c", "d"], 100, { lossRatio: 0.01 }), 400),
+    ];
+    expect(night.pass(5, slight).texts).toEqual(["The whole network loses packets.", "a ↔ b lost packets for 5 min."]);
   });
 
   test("ignores what only one look shows, in both directions", () => {

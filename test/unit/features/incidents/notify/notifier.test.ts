@@ -1,4 +1,3 @@
-import type { LostZone } from "../../../../../src/beacon/diagnosis/causes/lost-zones.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
 import { omitUndefined } from "../../../../../src/base/omit-undefined.js";
 import type { DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
@@ -20,7 +19,6 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
   const incidents = new Map<string, Incident>();
   const received: Message[] = [];
   const world = { isReceiverUp: true, isWriter: true, attempts: 0, outages: [] as DependencyOutage[] };
-  const lostZones: LostZone[] = [];
   let running = new AbortController();
   const start = () => {
     running.abort();
@@ -50,7 +48,7 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
     if (!world.isWriter) return notifier.standBy();
     for (const [id, one] of incidents)
       set(id, { told: decodeOutbox(JSON.parse(JSON.stringify(notifier.outboxOf(one) ?? null))) });
-    notifier.offer([...incidents.values()], [], lostZones);
+    notifier.offer([...incidents.values()]);
   };
   const pass = async (ms: number) => {
     for (let left = ms; left > 0; left -= 5_000) {
@@ -72,7 +70,6 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
   return {
     time,
     world,
-    lostZones,
     received,
     pass,
     set,
@@ -85,23 +82,65 @@ function cluster(refusal: (message: Message) => Error | false = () => false) {
 }
 
 describe("Notifier", () => {
-  test("begins the messages about a lost zone's nodes with that zone, and keeps their incidents", async () => {
-    const { lostZones, set, pass, received } = cluster();
-    lostZones.push({ zone: "west", nodes: ["a", "b", "c"] });
-    for (const together of [["a", "b"], ["c"], ["d"]]) {
+  test("names a lost zone and a database's host in each message about them, also after a change of the sender", async () => {
+    const { set, pass, received, time, replaceSender } = cluster();
+    const labels: Record<string, Change> = {
+      a: { lostZone: "west" },
+      b: { lostZone: "west" },
+      db: { lostZone: "west", service: "orders" },
+    };
+    const groups = [["a", "b"], ["db"], ["d"]];
+    for (const together of groups) {
       for (const id of together)
         set(id, {
           condition: "down",
           finding: { kind: "no-answer", scope: "host", level: "bad", nodes: [id], links: 3 },
+          ...labels[id],
         });
       await pass(MINUTE_MS);
     }
-    const zone = "^FIRING in dc1: Zone west is down or cut off. a, b and c do not answer. Check .*\n";
-    expect(received).toMatchObject([
-      { text: expect.stringMatching(`${zone}Summary`), incidents: [{ id: "a" }, { id: "b" }] },
-      { text: expect.stringMatching(`${zone}c is down`), id: "c" },
-      { text: expect.stringMatching("^FIRING in dc1: d is down") },
-    ]);
+    replaceSender();
+    for (const together of groups) {
+      for (const id of together) set(id, { untilMs: time.nowMs() });
+      await pass(MINUTE_MS);
+    }
+    expect(received.map(({ text }) => text)).toEqual(
+      [
+        /^FIRING in dc1: Zone west is down or cut off. a and b do not answer. Check .*\nSummary/,
+        /^FIRING in dc1: Zone west is down or cut off. a, b and db do not .*\ndb is down.\ndb is a host of orders.\n/,
+        /^FIRING in dc1: d is down/,
+        /^RESOLVED in dc1: Zone west was down or cut off. db still does not answer.\nSummary/,
+        /^RESOLVED in dc1: Zone west was down or cut off.\ndb was down for 3 min.\ndb is a host of orders.\n/,
+        /^RESOLVED in dc1: d was down/,
+      ].map((pattern) => expect.stringMatching(pattern)),
+    );
+  });
+
+  test.each([
+    [
+      ["host", "cluster"],
+      ["host", "cluster"],
+    ],
+    [
+      ["link", "host", "boundary"],
+      ["link", "host", "boundary"],
+    ],
+    [["host", "host"], ["host"]],
+  ] as const)("follows a fault whose scope is %j in turn", async (scopes, told) => {
+    const { change, received } = cluster();
+    for (const scope of scopes)
+      await change("a", { finding: { kind: "loss", scope, level: "bad", nodes: ["x"], links: 1 } });
+    expect(received).toMatchObject(told.map((scope) => ({ id: "a", status: "firing", finding: { scope } })));
+  });
+
+  test.each([
+    [{ isAboutLink: true }, ["a firing"]],
+    [{}, []],
+  ] as const)("continues a node's outbox of release 0.13 with the fields %j", async (fields, messages) => {
+    const { change, told, pass } = cluster();
+    await change("a", { told: { status: "firing", sent: 1, due: [], ...fields } });
+    await pass(MINUTE_MS);
+    expect(told()).toEqual(messages);
   });
 
   test("sends firing when an incident becomes bad and resolved when it ends, and nothing for a degraded one", async () => {
