@@ -70,7 +70,7 @@ const briefValues = (spec) =>
     .replaceAll('" or "', '", "');
 
 const CALLERS = {
-  public: "Anyone who can reach the port, which on loopback means every user of the host",
+  reader: "With `--private-reads`, callers with a credential. Otherwise anyone who can reach the port",
   local: "Local users of the host, and clients with a certificate from the client CA. Others need a credential",
   authenticated: "Only callers with a credential, even on loopback",
 };

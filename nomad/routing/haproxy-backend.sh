@@ -10,6 +10,7 @@
 # It reads CONSUL_HTTP_ADDR, CONSUL_HTTP_SSL, CONSUL_HTTP_TOKEN, CONSUL_HTTP_TOKEN_FILE, CONSUL_CACERT,
 # CONSUL_CLIENT_CERT and CONSUL_CLIENT_KEY. If Consul does not answer, the file stays as it is. HYPERCORE is the path
 # of the command, and HYPERCORE_FLAGS has more flags for it, such as --consul on a node without a sidecar.
+# With ACLs, the sidecar needs NOMAD_TOKEN or IBRL_API_TOKEN_FILE. Without one, the command reads everything from Consul.
 set -u
 if [ $# -lt 3 ]; then
   echo "Usage: $0 SERVICE FILE RELOAD_COMMAND..." >&2

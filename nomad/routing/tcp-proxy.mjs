@@ -2,6 +2,7 @@
 // spread over the instances that are as good as the best one. If none of those accepts, the next best gets the
 // connection. It has no guard against overload, so the best instances must be able to carry the whole load.
 // The command reads the instances from Consul, so it needs the CONSUL_* variables, also beside a sidecar.
+// With ACLs, the sidecar needs NOMAD_TOKEN or IBRL_API_TOKEN_FILE. Without one, the command reads everything from Consul.
 //
 //   node tcp-proxy.mjs 127.0.0.1:9000 web policy.json [other flags of cluster route]
 import { spawn } from "node:child_process";

@@ -15,7 +15,7 @@ import { PlainCommand } from "../cli/command/plain-command.js";
 import type { CallOptions } from "../api/client/grpc-call.js";
 import type { ProbedHost } from "../api/client/probe-client.js";
 import { parseProbeAddress, resolveProbeAddress } from "../cli/probe/probe-address.js";
-import { callOptionsFromFlags, apiTokenFlags, sidecarFlags } from "../cli/command/flags/sidecar-flags.js";
+import { callOptionsFromFlags, sidecarFlags } from "../cli/command/flags/sidecar-flags.js";
 import { safeJson } from "../cli/terminal/printable.js";
 import { probeDocument, probeHeaderLine, probeLine, probeSummary, summaryDocument } from "../cli/probe/probe-output.js";
 import {
@@ -149,7 +149,6 @@ export default class Probe extends PlainCommand {
       helpValue: "FILE",
     }),
     ...sidecarFlags,
-    ...apiTokenFlags,
   };
 
   async run() {

@@ -217,7 +217,13 @@ export class JobLab {
   }
 
   get(index: number, path: string): Promise<string> {
-    return this.space(index).exec("curl", "-s", `http://127.0.0.1:8001${path}`);
+    return this.space(index).exec(
+      "curl",
+      "-s",
+      "-H",
+      `X-Nomad-Token: ${this.env["NOMAD_TOKEN"] ?? ""}`,
+      `http://127.0.0.1:8001${path}`,
+    );
   }
 
   space(index: number): Namespace {

@@ -1,5 +1,6 @@
 /** Runs the short form of test/long/journey.test.ts, on two nodes with ACLs. The tests continue from one another. */
 import { eventually, SHIPPED_RULES } from "../harness/cluster.js";
+import { HiddenJobs } from "../harness/hidden-jobs.js";
 import { CERTIFICATE_FLAGS, fromInstallPage, InstallLab } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { WAIT } from "../harness/journey.js";
@@ -66,6 +67,16 @@ step("install: a second run changes nothing", async () => {
   const [inventory, sidecars] = [await lab.inventory(), await lab.sidecarIds()];
   expect(JSON.parse(await lab.run("hypercore install --yes --json"))).toMatchObject({ changed: false });
   expect([await lab.inventory(), await lab.sidecarIds()]).toEqual([inventory, sidecars]);
+});
+
+step("install: shows a tenant's job and service only to a caller with a credential", async () => {
+  const hidden = new HiddenJobs(lab);
+  await hidden.start();
+  await hidden.expectPathsHideJobs();
+  await hidden.expectCommandsNeedCredential();
+  await hidden.expectRoutingWorks();
+  await hidden.expectNoArguments();
+  await hidden.end();
 });
 
 step("install: an update replaces each sidecar, and keeps the keys and the other choices", async () => {

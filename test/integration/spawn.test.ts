@@ -105,7 +105,7 @@ test(
       allocation_id: answer.allocationId,
       decision_id: decisionId,
       generation: 1,
-      source_request: { cores: 1, memory: 64, image_ref: web, ports: { 28_555: 80 } },
+      source_request: { cores: 1, memory: 64, image_ref: web.split("?")[0], ports: { 28_555: 80 } },
     };
     await eventually(async () => {
       const listed = (await (await fetch(`http://${node(2).sidecar?.httpAddr ?? ""}/list`)).json()) as {

@@ -139,7 +139,7 @@ step("a policy in use is neither replaced nor removed, and an unused one goes wi
 
 step("the manual's commands change one node's price", async () => {
   await lab.run("ID=$ID4", `ALLOC=${sidecarsBefore[3]}`, ...printedCommands("price-traffic.md", "ibrl_price="));
-  const price = `curl -fsS http://127.0.0.1:8001/list | jq -c '[.response.states[].beacon.price_per_gb | numbers]'`;
+  const price = `curl -fsS -H "X-Nomad-Token: $NOMAD_TOKEN" http://127.0.0.1:8001/list | jq -c '[.response.states[].beacon.price_per_gb | numbers]'`;
   await eventually(async () => expect(await lab.run(price)).toBe("[0.09,0.05,0.01,0.04,0.02]\n"), WAIT);
   expect((await lab.sidecarIds()).filter((id) => !sidecarsBefore.includes(id))).toHaveLength(1);
 });

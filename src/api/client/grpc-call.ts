@@ -2,9 +2,11 @@
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
 import { channelOptions, type ClientTls, createChannelCredentials } from "./client-tls.js";
 import { ApiError, type ApiErrorCode, OVER_LIMIT_TRAILER, apiErrorMessage } from "../messages/api-error.js";
-import { DEV_CLUSTER_HEADER } from "../messages/service-definition.js";
+import { type AccessLevel, DEV_CLUSTER_HEADER } from "../messages/service-definition.js";
 import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
+
+type CalledMethod<Q, S> = MethodDefinition<Q, S> & { access?: AccessLevel };
 
 export interface CallOptions {
   /** The HOST:PORT of a sidecar's gRPC server. */
@@ -60,7 +62,7 @@ export class GrpcConnection {
   }
 
   call<Q, S>(
-    { path, requestSerialize, responseDeserialize }: MethodDefinition<Q, S>,
+    { path, requestSerialize, responseDeserialize, access }: CalledMethod<Q, S>,
     request: Q,
     deadline: number,
   ): Promise<S> {
@@ -68,7 +70,7 @@ export class GrpcConnection {
       const done = (error: ServiceError | null, response?: S) => {
         removeListener();
         if (error === null) resolve(response as S);
-        else void this.failure(error).then(reject);
+        else void this.failure(error, access).then(reject);
       };
       const pending = this.client.makeUnaryRequest(
         path,
@@ -86,7 +88,7 @@ export class GrpcConnection {
 
   /** The stream ends without an error if the signal aborts. */
   async *stream<Q, S>(
-    { path, requestSerialize, responseDeserialize }: MethodDefinition<Q, S>,
+    { path, requestSerialize, responseDeserialize, access }: CalledMethod<Q, S>,
     request: Q,
     signal: AbortSignal | undefined,
     firstMs?: number,
@@ -112,7 +114,7 @@ export class GrpcConnection {
     } catch (error) {
       const failure = error as ServiceError;
       if (signal?.aborted === true && failure.code === status.CANCELLED) return;
-      throw await this.failure(hasTimedOut ? Object.assign(failure, timeout) : failure);
+      throw await this.failure(hasTimedOut ? Object.assign(failure, timeout) : failure, access);
     } finally {
       clearTimeout(timer);
       removeListener();
@@ -128,9 +130,9 @@ export class GrpcConnection {
     this.client.close();
   }
 
-  protected failure(error: ServiceError): Promise<Error> {
+  protected failure(error: ServiceError, access?: AccessLevel): Promise<Error> {
     const { address, tls } = this.options;
-    return diagnoseWrongPort(toApiError(address, error), tls !== undefined);
+    return diagnoseWrongPort(toApiError(address, error, access), tls !== undefined);
   }
 }
 
@@ -165,10 +167,15 @@ const API_ERROR_CODE_BY_STATUS: Readonly<Record<status, ApiErrorCode>> = {
  * Converts a failed call's gRPC status to an ApiError. `details` is absent if grpc-js could not decompress the
  * response.
  */
-function toApiError(address: string, failure: { code: status; details?: string; metadata?: Metadata }): ApiError {
+function toApiError(
+  address: string,
+  failure: { code: status; details?: string; metadata?: Metadata },
+  access: AccessLevel | undefined,
+): ApiError {
   const isOverLimit =
     failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT_TRAILER)[0] !== undefined;
-  const code = isOverLimit ? "busy" : (API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
+  const isPrivate = access === "reader" && failure.code === status.UNAUTHENTICATED;
+  const code = isOverLimit ? "busy" : isPrivate ? "private" : (API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
   // grpc-js wraps the cause: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
   const details = (failure.details ?? "unreadable response").replace(
     /^No connection established\. Last error: (?:Error: )?(.*?)\.? Resolution note: ?/,

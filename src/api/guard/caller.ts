@@ -1,8 +1,7 @@
 /**
- * Authenticates the callers of calls that change something, such as Spawn and Stop. Loopback is not trusted for these,
- * because every local user and every web page in a local browser can reach it. A caller needs a client certificate that
- * --tls-allow names, the API token from the state directory, or a valid Nomad token. Tokens never appear in messages or
- * logs.
+ * Authenticates the callers of calls that change something, and with --private-reads also of those that show jobs.
+ * Loopback is not trusted for these, because every task on the host and every web page in a local browser can reach it.
+ * Tokens never appear in messages or logs.
  */
 import { timingSafeEqual, hash } from "node:crypto";
 import { networkInterfaces } from "node:os";
@@ -10,6 +9,7 @@ import type { Logger } from "pino";
 import type { NomadTokenCheck } from "../../agents/nomad/api.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { errorMessage } from "../../runtime/error-message.js";
+import { NOMAD_REFUSALS, type NomadReaders } from "./nomad-readers.js";
 
 export interface Caller {
   by: "certificate" | "bearer" | "nomad";
@@ -52,6 +52,8 @@ export interface CallerGuardOptions {
    * because every node's certificate is.
    */
   allowed: readonly string[];
+  /** Absent without --private-reads, so that every caller may read. */
+  readers?: Pick<NomadReaders, "refusalOf"> | undefined;
   logger: Logger;
 }
 
@@ -70,6 +72,22 @@ export class CallerGuard {
     if (credentials.identities.length === 0 && !isLocalAddress(address)) await this.admit(credentials, signal);
   }
 
+  /** Returns the reason why the caller may not see jobs and services, or undefined if it may. One valid credential is enough. */
+  async refusalToRead(credentials: Credentials, signal?: AbortSignal): Promise<string | undefined> {
+    const { readers } = this.options;
+    const { identities, authorization, nomadToken } = credentials;
+    if (readers === undefined || identities.length > 0) return undefined;
+    if (authorization !== undefined && this.#hasApiToken(authorization)) return undefined;
+    if (nomadToken) return readers.refusalOf(nomadToken, signal);
+    return authorization === undefined ? "the request has no credential" : "the API token is wrong";
+  }
+
+  /** Authorizes a call that shows jobs or services, or rejects with CallerError. */
+  async admitReader(credentials: Credentials, signal?: AbortSignal): Promise<void> {
+    const refusal = await this.refusalToRead(credentials, signal);
+    if (refusal !== undefined) throw new CallerError("unauthenticated", refusal);
+  }
+
   /**
    * Authenticates the caller of a call that changes something, or rejects with CallerError. A wrong API token is
    * refused even with a valid certificate.
@@ -77,6 +95,8 @@ export class CallerGuard {
   async admit(credentials: Credentials, signal?: AbortSignal): Promise<Caller> {
     try {
       const caller = await this.#authenticate(credentials, signal);
+      // A decision or a spawn shows where any service runs, and Nomad also knows a token that has no policy.
+      await this.admitReader(credentials, signal);
       this.options.logger.debug({ by: caller.by, caller: caller.name }, "caller admitted");
       return caller;
     } catch (error) {
@@ -118,11 +138,7 @@ export class CallerGuard {
       throw new CallerError("unavailable", `cannot check the Nomad token: ${text}`, { cause });
     }
     if (result.known) return { by: "nomad", name: result.accessor, nomadToken };
-    const reason =
-      result.reason === "no-acl"
-        ? "Nomad has no ACLs, so that it cannot check tokens"
-        : "Nomad does not know this token";
-    throw new CallerError("unauthenticated", `${reason}: ${CREDENTIALS_ADVICE}`);
+    throw new CallerError("unauthenticated", `${NOMAD_REFUSALS[result.reason]}: ${CREDENTIALS_ADVICE}`);
   }
 }
 

@@ -24,6 +24,8 @@ const ERROR_MESSAGES = {
   /** The response exceeds the client's size limit. */
   "too-large": "the answer from ADDRESS is too large",
   denied: "the sidecar at ADDRESS does not allow this call",
+  /** The server has --private-reads, and the call has no credential that lets it read. */
+  private: "the sidecar at ADDRESS shows the cluster only to a caller with a credential",
   /** The server found the request invalid. */
   invalid: "the sidecar at ADDRESS rejected this call",
   /** The address is not a gRPC server, or its response is invalid. */

@@ -7,11 +7,11 @@ import type { MethodDefinition } from "@grpc/grpc-js";
 import { cluster, ibrl } from "../../proto/messages.js";
 
 /**
- * A `public` method is open to every client that reaches the port. A `local` method is open to clients on this host,
- * clients with a verified certificate, and authenticated callers. An `authenticated` method always needs credentials
- * (caller.ts).
+ * A `public` method is open to every client that reaches the port, so it must show no job and no service. A `reader`
+ * method is open too, unless the server has --private-reads. A `local` method is open to clients on this host, clients
+ * with a verified certificate, and authenticated callers. An `authenticated` method always needs credentials (caller.ts).
  */
-export type AccessLevel = "public" | "local" | "authenticated";
+export type AccessLevel = "public" | "reader" | "local" | "authenticated";
 export type Method<Request, Response, IsRequestStream = boolean, IsResponseStream = boolean> = MethodDefinition<
   Request,
   Response
@@ -47,30 +47,30 @@ export const FEDERATION_SERVICE_NAME = "ibrl.v1.BeaconNetwork";
 export const ClusterServiceDefinition = defineService(SERVICE_NAME, cluster.services.api, {
   Spawn: ["VmSpawnRequest", "VmSpawnResponse", "authenticated"],
   Stop: ["VmStopRequest", "Node", "authenticated"],
-  List: ["VmQueryRequest", "NodesStateResponse", "public"],
+  List: ["VmQueryRequest", "NodesStateResponse", "reader"],
   Logs: ["VmLogsRequest", "VmLogsResponse", "authenticated"],
   FollowLogs: ["VmLogsRequest", "stream LogChunk", "authenticated"],
-  Workloads: ["WorkloadsQuery", "WorkloadStatuses", "public"],
+  Workloads: ["WorkloadsQuery", "WorkloadStatuses", "reader"],
 });
 
 export const EventsDefinition = defineService("ibrl.v1.Events", cluster.services.api, {
-  Dispatch: ["ClusterMessage", "ClusterMessage", "public"],
+  Dispatch: ["ClusterMessage", "ClusterMessage", "reader"],
 });
 
 export const PoliciesDefinition = defineService("ibrl.v1.Policies", ibrl.v1, {
   Decide: ["DecideRequest", "StoredDocument", "authenticated"],
   PutPolicy: ["PutPolicyRequest", "StoredDocument", "authenticated"],
   RemovePolicy: ["RemovePolicyRequest", "StoredDocument", "authenticated"],
-  GetStored: ["StoredQuery", "StoredDocuments", "public"],
-  FindServices: ["ServicesQuery", "ServicePlaces", "public"],
+  GetStored: ["StoredQuery", "StoredDocuments", "reader"],
+  FindServices: ["ServicesQuery", "ServicePlaces", "reader"],
 });
 
 export const IncidentsDefinition = defineService("ibrl.v1.Incidents", ibrl.v1, {
-  List: ["IncidentsQuery", "IncidentDocuments", "public"],
+  List: ["IncidentsQuery", "IncidentDocuments", "reader"],
 });
 
 export const BillsDefinition = defineService("ibrl.v1.Bills", ibrl.v1, {
-  Read: ["BillQuery", "stream NodeUsage", "public"],
+  Read: ["BillQuery", "stream NodeUsage", "reader"],
 });
 
 export const ProbesDefinition = defineService("ibrl.v1.Probes", ibrl.v1, {

@@ -6,7 +6,7 @@
 import type { IncomingMessage } from "node:http";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { type Caller, CallerError, type CallerGuard } from "../guard/caller.js";
+import { type Caller, CallerError, type CallerGuard, type Credentials } from "../guard/caller.js";
 import { certificateIdentities } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-route.js";
@@ -22,7 +22,7 @@ export async function authorizeChangeRequest(
   guard: CallerGuard,
   signal: AbortSignal,
 ): Promise<{ caller: Caller } | { refusal: HttpResponse }> {
-  const { origin, host, authorization } = request.headers;
+  const { origin, host } = request.headers;
   const site = request.headers["sec-fetch-site"];
   if (
     (origin !== undefined && !isOwnOrigin(origin, host)) ||
@@ -33,21 +33,17 @@ export async function authorizeChangeRequest(
   if (request.method === "POST" && !/^application\/json\s*(?:;|$)/i.test(request.headers["content-type"] ?? "")) {
     return { refusal: errorResponse(415, "the Content-Type must be application/json") };
   }
-  const nomadToken = request.headers["x-nomad-token"];
   try {
-    const caller = await guard.admit(
-      {
-        identities: clientCertificateIdentities(request.socket),
-        authorization,
-        nomadToken: Array.isArray(nomadToken) ? nomadToken[0] : nomadToken,
-      },
-      signal,
-    );
-    return { caller };
+    return { caller: await guard.admit(credentialsOf(request), signal) };
   } catch (error) {
     if (!(error instanceof CallerError)) throw error;
     return { refusal: errorResponse(HTTP_STATUS_BY_CALLER_ERROR[error.code], error.message) };
   }
+}
+
+export function credentialsOf({ socket, headers }: IncomingMessage): Credentials {
+  const [nomadToken] = [headers["x-nomad-token"]].flat();
+  return { identities: clientCertificateIdentities(socket), authorization: headers.authorization, nomadToken };
 }
 
 /** Returns the names in the client's certificate, or an empty list if the connection has no verified certificate. */

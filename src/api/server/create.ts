@@ -14,11 +14,13 @@ import type { ClusterView } from "../../sidecar/view/cluster-view.js";
 import { formatHostPort } from "../guard/bind-address.js";
 import { CallerGuard } from "../guard/caller.js";
 import { ownDnsNames } from "../guard/host-guard.js";
+import { NomadReaders } from "../guard/nomad-readers.js";
 import type { TlsFiles } from "../guard/tls-files.js";
 import type { ClusterReader, ReadyStatus } from "./cluster-reader.js";
 import { beaconAttestEvent } from "./event-calls.js";
 import type { FeatureCalls } from "./feature-calls.js";
 import { GrpcApi } from "./grpc-server.js";
+import { withoutItemName } from "./hidden-jobs.js";
 import { HttpApi } from "./http-server.js";
 
 /** Open calls get this long to finish when the sidecar stops. */
@@ -54,7 +56,8 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
   const { tls, view, live, history, attestor, probes, calls, featureStatus } = deps;
   const { logger, metrics, clock } = runtime;
   const { insecureBind } = settings;
-  const guard = createGuard(context);
+  const readers = settings.hasPrivateReads ? new NomadReaders({ nomad: agents.nomad, clock }) : undefined;
+  const guard = createGuard(context, readers);
   const grpc = new GrpcApi({
     bind: settings.grpcBind,
     isDevCluster: settings.isDevCluster,
@@ -68,7 +71,7 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
     calls,
     onResponse: (path, code) => metrics.apiRequest("grpc", path, code),
   });
-  const status = () => ({ ...readyStatus(self, agents), ...featureStatus() });
+  const status = () => ({ ...readyStatus(context), ...featureStatus() });
   const readiness = { status, hasJoined: () => (settings.isController ? status().ready : self.hasPublished) };
   const shared = { insecureBind, guard, logger, reader: readerOf(view), readiness, registry: metrics.registry };
   const health = settings.healthBind && new HttpApi({ kind: "health", bind: settings.healthBind, ...shared });
@@ -118,7 +121,7 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
 /** Serves only the web UI. `onOpen` gets the URL once the server listens. */
 export function pageServer(onOpen: (url: string) => void): ServerFactory {
   return (context, { view, live, history, calls }) => {
-    const { settings, runtime, agents, self } = context;
+    const { settings, runtime } = context;
     const { logger, metrics, clock } = runtime;
     const http = new HttpApi({
       kind: "page",
@@ -127,7 +130,7 @@ export function pageServer(onOpen: (url: string) => void): ServerFactory {
       guard: createGuard(context),
       logger,
       reader: readerOf(view),
-      readiness: { status: () => readyStatus(self, agents) },
+      readiness: { status: () => readyStatus(context) },
       registry: metrics.registry,
       calls,
       page: { live, history, nowMs: () => clock.nowMs() },
@@ -152,11 +155,12 @@ function readerOf(view: ClusterView): ClusterReader {
   };
 }
 
-function createGuard({ settings, runtime, agents }: SidecarContext): CallerGuard {
+function createGuard({ settings, runtime, agents }: SidecarContext, readers?: NomadReaders): CallerGuard {
   return new CallerGuard({
     apiToken: loadOrCreateApiToken(settings.stateDir),
     nomadToken: agents.nomad.checkToken,
     allowed: settings.tlsAllow,
+    readers,
     logger: runtime.logger,
   });
 }
@@ -171,9 +175,9 @@ function ownHostNames({ node }: Self, { consulHealth }: Agents): string[] {
  * values and reports the outage. It is not ready if it has stopped publishing because another process uses its signing
  * key.
  */
-function readyStatus(self: Self, { consulHealth, leftOut }: Agents): ReadyStatus {
+function readyStatus({ self, settings, agents: { consulHealth, leftOut } }: SidecarContext): ReadyStatus {
   const silent = consulHealth.outages();
-  const items = leftOut.list();
+  const items = settings.hasPrivateReads ? leftOut.list().map(withoutItemName) : leftOut.list();
   return {
     ready: self.newest !== undefined && !self.steppedDown && (self.joined || silent.length > 0),
     consul: consulHealth.state,

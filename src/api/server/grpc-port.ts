@@ -179,6 +179,7 @@ export class GrpcPort {
   async #authorizeCall(access: AccessLevel, call: AnyServerCall, signal: AbortSignal): Promise<Caller | void> {
     const { guard } = this.options;
     if (access === "authenticated") return guard.admit(readCredentials(call), signal);
+    if (access === "reader") return guard.admitReader(readCredentials(call), signal);
     if (access === "local") return guard.admitLocal(readCredentials(call), call.getPeer().replace(/:\d+$/, ""), signal);
   }
 

@@ -26,9 +26,16 @@ export interface HttpRequest {
   signal: AbortSignal;
 }
 
-export type ReadHandler = (context: RouteContext, request: HttpRequest) => HttpResponse | Promise<HttpResponse>;
+export interface ReadRequest extends HttpRequest {
+  /** True if a route with the access `redacted` must leave out jobs and services. */
+  hidesJobs?: boolean;
+}
+
+export type ReadHandler = (context: RouteContext, request: ReadRequest) => HttpResponse | Promise<HttpResponse>;
 /** A handler of this type runs only for a caller that change-guard.ts has authenticated. */
 export type ChangeHandler = (request: HttpRequest, caller: Caller) => Promise<HttpResponse>;
+
+export type JsonReplacer = (key: string, value: unknown) => unknown;
 
 export type HttpMethod = "GET" | "HEAD" | "POST";
 
@@ -41,7 +48,16 @@ export type Route = {
   methodNotAllowedReason?: string;
   /** The response stays open for as long as the client wants. */
   isStream?: true;
-} & ({ read: ReadHandler } | { change: ChangeHandler });
+} & (ReadRoute | { change: ChangeHandler });
+
+interface ReadRoute {
+  read: ReadHandler;
+  /**
+   * With --private-reads, a route needs a credential unless it has this field. A `public` route shows no job and no
+   * service. A `redacted` route leaves them out for a caller without a credential (hidden-jobs.ts).
+   */
+  access?: "public" | "redacted";
+}
 
 /** Maps each URL path to its route. */
 export type Routes = Readonly<Record<string, Route>>;
@@ -64,8 +80,8 @@ export interface HttpResponse {
   failure?: unknown;
 }
 
-export function jsonResponse(status: number, value: object): HttpResponse {
-  return { status, body: `${JSON.stringify(value)}\n`, contentType: "application/json; charset=utf-8" };
+export function jsonResponse(status: number, value: object, replacer?: JsonReplacer): HttpResponse {
+  return { status, body: `${JSON.stringify(value, replacer)}\n`, contentType: "application/json; charset=utf-8" };
 }
 
 export function errorResponse(status: number, error: string): HttpResponse {

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { readFile } from "node:fs/promises";
 import { buildListResponse } from "../messages/contract.js";
 import { vistaraJson } from "../messages/vistara-json.js";
+import { JOBS_HIDDEN_TEXT, withoutJobs } from "./hidden-jobs.js";
 import {
   type HttpRequest,
   READ_METHODS,
@@ -17,21 +18,26 @@ import {
   jsonResponse,
   WEB_UI_NOT_FOUND,
   type ReadHandler,
+  type ReadRequest,
 } from "./http-route.js";
 
 export function coreRoutes(): Routes {
   return {
-    "/": { methods: READ_METHODS, read: staticFileHandler("index.html", "text/html; charset=utf-8") },
-    "/page/app.js": { methods: READ_METHODS, read: staticFileHandler("app.js", "text/javascript; charset=utf-8") },
-    "/page/style.css": { methods: READ_METHODS, read: staticFileHandler("style.css", "text/css; charset=utf-8") },
-    "/page/icon.svg": { methods: READ_METHODS, read: staticFileHandler("icons/any.svg", "image/svg+xml") },
-    "/page/live": { methods: ["GET"], isStream: true, read: streamLiveState },
-    "/page/day": { methods: READ_METHODS, read: serveLinkHistory },
+    "/": publicRoute(staticFileHandler("index.html", "text/html; charset=utf-8")),
+    "/page/app.js": publicRoute(staticFileHandler("app.js", "text/javascript; charset=utf-8")),
+    "/page/style.css": publicRoute(staticFileHandler("style.css", "text/css; charset=utf-8")),
+    "/page/icon.svg": publicRoute(staticFileHandler("icons/any.svg", "image/svg+xml")),
+    "/page/live": { methods: ["GET"], isStream: true, access: "redacted", read: streamLiveState },
+    "/page/day": publicRoute(serveLinkHistory),
     "/list": { methods: [...READ_METHODS, "POST"], read: serveList },
-    "/metrics": { methods: READ_METHODS, read: serveMetrics },
-    "/healthz": { methods: READ_METHODS, read: () => jsonResponse(200, { status: "alive" }) },
-    "/readyz": { methods: READ_METHODS, read: serveReadiness },
+    "/metrics": publicRoute(serveMetrics),
+    "/healthz": publicRoute(() => jsonResponse(200, { status: "alive" })),
+    "/readyz": publicRoute(serveReadiness),
   };
+}
+
+function publicRoute(read: ReadHandler): Route {
+  return { methods: READ_METHODS, access: "public", read };
 }
 
 /** Returns the route for `path`, which must not include the query, or else a 404 or 405 response. */
@@ -93,12 +99,18 @@ function staticFileHandler(name: string, contentType: string): ReadHandler {
 }
 
 /** Streams the cluster's state as server-sent events for as long as the web UI is open. */
-export function streamLiveState({ page }: RouteContext): HttpResponse {
+export function streamLiveState(
+  { page }: RouteContext,
+  { hidesJobs }: Pick<ReadRequest, "hidesJobs"> = {},
+): HttpResponse {
   if (page === undefined) return WEB_UI_NOT_FOUND;
   const stream: HttpResponse["stream"] = async (send, sleep) => {
     let last = "";
     do {
-      const state = JSON.stringify(await page.live.state());
+      const full = await page.live.state();
+      const state = hidesJobs
+        ? JSON.stringify({ ...full, jobsHidden: JOBS_HIDDEN_TEXT }, withoutJobs)
+        : JSON.stringify(full);
       // An unchanged state is sent as an SSE comment, which keeps the connection open and detects a closed client.
       await send(state === last ? ":\n\n" : `data: ${state}\n\n`);
       last = state;

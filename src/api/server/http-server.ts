@@ -14,10 +14,11 @@ import type { HostPort } from "../../runtime/settings/settings.js";
 import { checkBind, listen } from "../guard/bind-address.js";
 import { CALL_BUDGET, type CallBudget, CallLimits, clientName } from "../guard/call-limits.js";
 import type { CallerGuard } from "../guard/caller.js";
-import { authorizeChangeRequest, clientCertificateIdentities } from "./change-guard.js";
+import { authorizeChangeRequest, clientCertificateIdentities, credentialsOf } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/limits/connections.js";
 import { parseHostHeader, isOwnHost } from "../guard/host-guard.js";
 import type { FeatureCalls } from "./feature-calls.js";
+import { hiddenJobsResponse } from "./hidden-jobs.js";
 import { type Route, type RouteContext, type HttpResponse, errorResponse } from "./http-route.js";
 import { coreRoutes, findRoute } from "./http-routes.js";
 import type { TlsFiles } from "../guard/tls-files.js";
@@ -182,8 +183,14 @@ export class HttpApi {
     if ("refusal" in match) return this.#readBodyAndRespond(request, match.refusal);
     const { route } = match;
     const query = new URLSearchParams((request.url ?? "").split("?", 2)[1]);
-    if ("read" in route)
-      return this.#readBodyAndRespond(request, (body) => route.read(this.options, { body, query, signal }));
+    if ("read" in route) {
+      const { guard } = this.options;
+      const refusal = route.access === "public" ? undefined : await guard.refusalToRead(credentialsOf(request), signal);
+      if (refusal !== undefined && route.access !== "redacted")
+        return this.#readBodyAndRespond(request, hiddenJobsResponse(refusal));
+      const hidesJobs = refusal !== undefined;
+      return this.#readBodyAndRespond(request, (body) => route.read(this.options, { body, query, signal, hidesJobs }));
+    }
     const admitted = await authorizeChangeRequest(request, this.options.guard, signal);
     if ("refusal" in admitted) return this.#readBodyAndRespond(request, admitted.refusal);
     return this.#readBodyAndRespond(request, (body) => route.change({ body, query, signal }, admitted.caller));

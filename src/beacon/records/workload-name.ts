@@ -7,13 +7,13 @@ export function workloadName({ job, source }: { job: string; source?: WorkloadSo
   return source === undefined ? job : (source.name ?? shortenImageRef(source.imageRef));
 }
 
-/**
- * Shortens an image reference for display. `docker.io/library/nginx:1.27` becomes `nginx:1.27`, and
- * `exec:///usr/bin/python3?arg=-m&arg=http.server` becomes `python3 -m http.server`.
- */
+/** Removes the query, which has the arguments and the URLs of artifacts. Those can contain secrets, so no record has them. */
+export function withoutArguments(imageRef: string): string {
+  return imageRef.replace(/\?.*/s, "");
+}
+
+/** `docker.io/library/nginx:1.27` becomes `nginx:1.27`, and `exec:///usr/bin/python3?arg=app.py` becomes `python3`. */
 function shortenImageRef(imageRef: string): string {
-  const [path = "", ...query] = imageRef.split("?");
-  const args = [...new URLSearchParams(query.join("?"))].filter(([name]) => name === "arg" || name === "args");
-  const text = [path.split("/").at(-1), ...args.map(([, value]) => value)].join(" ").replaceAll(/\s+/g, " ");
+  const text = withoutArguments(imageRef).split("/").at(-1) ?? "";
   return text.length > MAX_NAME_LENGTH ? `${text.slice(0, MAX_NAME_LENGTH - 1)}…` : text;
 }

@@ -7,15 +7,16 @@ import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Listing } from "../../api/client/client.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
+import { ApiError } from "../../api/messages/api-error.js";
 import type { DeniedPart, ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { outageLines } from "../faults/outages.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags, TrustFlags } from "../command/flags/flags.js";
 import { warnIfTokenLeavesHost } from "../command/other-host.js";
-import { type SidecarAddress, sidecarFromFlags } from "../command/flags/sidecar-flags.js";
+import { readOptionsFromFlags } from "../command/flags/sidecar-flags.js";
 import { MAX_SMALL_FILE_BYTES, readFileUpTo } from "../../base/node/read-file.js";
-import { printWarning } from "../terminal/wrap.js";
+import { printNote, printWarning } from "../terminal/wrap.js";
 
 export interface ClusterSource {
   /** Names the source in messages, for example "the sidecar at 127.0.0.1:8000". */
@@ -84,15 +85,25 @@ export async function readNodes(source: ClusterSource, signal?: AbortSignal): Pr
  */
 export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSource) => Promise<T>): Promise<T> {
   const readsConsul = flags.consul === true || (await flags.fallsBackToConsul?.());
-  const source = await (readsConsul ? consulSource(flags) : sidecarSource(sidecarFromFlags(flags)));
+  const source = await (readsConsul ? consulSource(flags) : sidecarSource(readOptionsFromFlags(flags)));
   try {
     return await use(source);
   } catch (error) {
     await rejectUnknownDatacenter(error, source, flags.datacenter);
-    throw error;
+    if (!(await mayReadConsulInstead(error, flags))) throw error;
   } finally {
     source.close();
   }
+  printNote("The local sidecar needs a credential. Reading from Consul with your Consul token, as with --consul.");
+  // A command can open several sources with these flags.
+  flags.consul = true;
+  return withSource(flags, use);
+}
+
+/** Returns true if a sidecar that the user has not named refuses a read, and the user has a Consul token. */
+async function mayReadConsulInstead(error: unknown, { usesConsulIfRefused }: SourceFlags): Promise<boolean> {
+  const hasToken = Boolean(process.env["CONSUL_HTTP_TOKEN"] || process.env["CONSUL_HTTP_TOKEN_FILE"]);
+  return error instanceof ApiError && error.code === "private" && hasToken && (await usesConsulIfRefused?.()) === true;
 }
 
 /** Consul says "No path to datacenter" of a wrong name too, so this rejects with an error that has the known names. */
@@ -107,12 +118,11 @@ function namesSeveral(datacenter = ""): boolean {
   return datacenter.toLowerCase() === "all" || datacenter.includes(",");
 }
 
-async function sidecarSource(target: SidecarAddress): Promise<ClusterSource> {
+async function sidecarSource(sidecar: CallOptions): Promise<ClusterSource> {
   const { listCluster } = await import("../../api/client/client.js");
-  const sidecar = { ...target, quiet: true };
   const cache = new ClusterCache();
   return {
-    name: `the sidecar at ${target.address}`,
+    name: `the sidecar at ${sidecar.address}`,
     read: (signal) => listCluster({ ...sidecar, signal, cache }),
     cache,
     endpoint: { kind: "sidecar", options: sidecar },

@@ -3,8 +3,6 @@ import { Args, Flags, type Interfaces } from "@oclif/core";
 import { verifyStoredPolicy, POLICY_HASH_RULE, POLICY_NAME_RULE, policyHash } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { repeatable, type SourceFlags, sourceFlags } from "../../cli/command/flags/flags.js";
-import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
-import type { ChangeFlags } from "../../cli/placement/policies/change-policy.js";
 import { withLiveDecision } from "../../cli/placement/decisions/live-decision.js";
 import { printable, printableLines } from "../../cli/terminal/printable.js";
 import { NoMatchError, requireMatch } from "../../policy/explain/no-match.js";
@@ -123,7 +121,6 @@ export default class PolicyPut extends PlainCommand {
       summary: "With --near or --like, replace another policy of this name, and accept a service that looks misspelt.",
     }),
     ...sourceFlags,
-    ...apiTokenFlags,
   };
   protected override readonly acceptsLocalAgent = true;
   protected override readonly changesCluster = true;
@@ -193,7 +190,7 @@ export default class PolicyPut extends PlainCommand {
     return { schemaVersion: 1, ...storedPolicyDocument(signed), targets, warnings };
   }
 
-  async #store(name: string, bytes: Uint8Array, flags: ChangeFlags) {
+  async #store(name: string, bytes: Uint8Array, flags: SourceFlags) {
     const { storeNamedPolicy } = await import("../../cli/placement/policies/change-policy.js");
     const note = await withPlacementSource(flags, ({ stored }) => repeatedPutNote(name, bytes, stored)).catch(
       // The write has its own error, and may work without this read.

@@ -1,7 +1,6 @@
 import { Args, Flags } from "@oclif/core";
 import { rankingHeaderLines, wanJson } from "../../cli/listings/wan-view.js";
 import { datacentersFlag } from "../../cli/command/flags/flags.js";
-import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { policyLookupByHash, recordDecision, withReplay } from "../../cli/placement/decisions/stored-decision.js";
 import {
   policyEvaluationFlags,
@@ -40,7 +39,6 @@ export default class PolicyRank extends PlainCommand {
       summary: "Have the sidecar make, sign and store the decision.",
       exclusive: ["consul", "cluster-policy"],
     }),
-    ...apiTokenFlags,
   };
   protected override readonly acceptsLocalAgent = true;
 

@@ -3,7 +3,6 @@ import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import { UsageError } from "../../cli/command/failure.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { sourceFlags } from "../../cli/command/flags/flags.js";
-import { apiTokenFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { shippedPolicies } from "../../features/placement/packaged-files.js";
 
 export default class PolicyRemove extends PlainCommand {
@@ -16,7 +15,7 @@ export default class PolicyRemove extends PlainCommand {
     "namespaces.";
   static override examples = this.examplesWith("near-pg");
   static override args = { name: Args.string({ description: "Name of the stored policy.", required: true }) };
-  static override flags = { ...sourceFlags, ...apiTokenFlags };
+  static override flags = sourceFlags;
   protected override readonly acceptsLocalAgent = true;
   protected override readonly changesCluster = true;
 

@@ -9,7 +9,7 @@ import {
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { CommandError } from "../../cli/command/command-error.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { sidecarFromFlags, sidecarFlags } from "../../cli/command/flags/sidecar-flags.js";
+import { readOptionsFromFlags, sidecarFlags } from "../../cli/command/flags/sidecar-flags.js";
 import { PlainCommand } from "../../cli/command/plain-command.js";
 import { attestationDocument, attestationText } from "../../cli/trust/attestation.js";
 import { SIDECAR_TASK_HELP } from "../../cli/command/task-advice.js";
@@ -51,7 +51,7 @@ export default class TrustAttest extends PlainCommand {
 
   async run() {
     const { flags } = await this.parse(TrustAttest);
-    const at = { ...sidecarFromFlags(flags), quiet: true };
+    const at = readOptionsFromFlags(flags);
     const [{ requestAttestation, listNodes }, { certificateHash }] = await Promise.all([
       import("../../api/client/client.js"),
       import("../../api/guard/certificate-identity.js"),

@@ -3,7 +3,14 @@ import type { KvEntry } from "../../agents/consul/api.js";
 import { IncidentsDefinition } from "../../api/messages/service-definition.js";
 import { grpcService } from "../../api/server/calls.js";
 import type { FeatureCalls } from "../../api/server/feature-calls.js";
-import { READ_METHODS, errorResponse, type HttpResponse, jsonResponse } from "../../api/server/http-route.js";
+import { withoutJobs } from "../../api/server/hidden-jobs.js";
+import {
+  READ_METHODS,
+  errorResponse,
+  type HttpResponse,
+  jsonResponse,
+  type ReadRequest,
+} from "../../api/server/http-route.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { DAY_MS } from "../../base/text/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -36,18 +43,19 @@ export function incidentCalls(deps: IncidentCallsDeps): FeatureCalls {
       return { documents, problem };
     },
   });
-  const serve = async (parameters: URLSearchParams): Promise<HttpResponse> => {
+  const serve = async ({ query: parameters, hidesJobs }: ReadRequest): Promise<HttpResponse> => {
     const since = parameters.get("since") ?? String(deps.clock.nowMs() - DAY_MS);
     if (!/^\d{1,16}$/.test(since)) return errorResponse(400, "since must be a time in Unix milliseconds");
     const query: IncidentQuery = { sinceMs: Number(since), id: parameters.get("id") ?? undefined };
     const { entries, lease, problem, atMs } = await reader.read();
     const records = entries.flatMap(({ signed }) => signed ?? []);
     const holder = lease && verifyLease(lease.key, lease.value)?.record;
-    return jsonResponse(200, { ...listingOf(records, holder, query, atMs), ...omitUndefined({ problem }) });
+    const listing = { ...listingOf(records, holder, query, atMs), ...omitUndefined({ problem }) };
+    return jsonResponse(200, listing, hidesJobs ? withoutJobs : undefined);
   };
   return {
     services: [service],
-    routes: { "/incidents": { methods: READ_METHODS, read: (_, { query }) => serve(query) } },
+    routes: { "/incidents": { methods: READ_METHODS, access: "redacted", read: (_, request) => serve(request) } },
   };
 }
 

@@ -41,7 +41,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): Feature {
   const { clock, logger, random } = core.runtime;
   const { consul, consulHealth, leftOut } = agents;
   const { settings, clusterPolicy, nodes, decisions, stored, wasm, permissions, election, lock, pause } = shared;
-  const metrics = createWorkloadMetrics(core.runtime.metrics.registry);
+  const metrics = createWorkloadMetrics(core.runtime.metrics.registry, core.settings);
 
   const reservations = new ReservationStore({
     consul,

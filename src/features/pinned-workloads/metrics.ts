@@ -9,9 +9,9 @@ export type MoveCause = (typeof MOVE_CAUSES)[number];
 
 export type WorkloadMetrics = ReturnType<typeof createWorkloadMetrics>;
 
-export function createWorkloadMetrics(registry: Registry) {
+export function createWorkloadMetrics(registry: Registry, settings?: { hasPrivateReads: boolean }) {
   const { countBy } = metricFactories(registry);
-  const { setDown, setStuck } = leaderGauges(registry);
+  const { setDown, setStuck } = leaderGauges(registry, settings);
   return {
     workloadMoved: countBy(
       "hypercore_ibrl_workload_moves_total",

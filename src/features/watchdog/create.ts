@@ -12,10 +12,10 @@ import { createWatchdogMetrics } from "./metrics.js";
 import { NewClients } from "./new-clients.js";
 import { Watchdog } from "./watchdog.js";
 
-export function createWatchdog({ agents, runtime, self, watch }: Core): Feature {
+export function createWatchdog({ agents, runtime, self, settings, watch }: Core): Feature {
   const { consul, nomad, consulHealth } = agents;
   const { clock, logger } = runtime;
-  const metrics = createWatchdogMetrics(runtime.metrics.registry);
+  const metrics = createWatchdogMetrics(runtime.metrics.registry, settings);
   const leader = new LeaderWatch({ consul, clock, metrics });
   const evictions = new Evictions({ consul, nomad, clock });
   const newClients = new NewClients({ consul, nomad, clock, lookup: new ClientLookup(nomad) });

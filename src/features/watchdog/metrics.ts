@@ -5,9 +5,9 @@ import { leaderGauges } from "../placement/leader/leader-gauges.js";
 
 export type WatchdogMetrics = ReturnType<typeof createWatchdogMetrics>;
 
-export function createWatchdogMetrics(registry: Registry) {
+export function createWatchdogMetrics(registry: Registry, settings?: { hasPrivateReads: boolean }) {
   return {
-    ...leaderGauges(registry),
+    ...leaderGauges(registry, settings),
     placementLockHeld: metricFactories(registry).gauge(
       "hypercore_ibrl_placement_lock_held",
       "1 while a placer or a controller is the placement leader, and 0 if there are ranks but no leader. Up to five " +

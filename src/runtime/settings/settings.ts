@@ -175,6 +175,13 @@ export const CORE_SETTINGS = [
     { default: "false" },
   ),
   servingSetting(
+    "private-reads",
+    "boolean",
+    "Show jobs and Consul's services only to a caller with a credential (docs/reference/api.md). " +
+      "`hypercore install` turns this on if Consul or Nomad has ACLs.",
+    { default: "false" },
+  ),
+  servingSetting(
     "tls-cert-file",
     "path",
     "Server certificate (PEM, with its chain) that turns on mTLS for the gRPC and HTTP ports. It requires " +
@@ -440,6 +447,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     healthBind: text("health-bind-addr") ? parseHostPortSetting(get("health-bind-addr")) : undefined,
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
+    hasPrivateReads: isOn("private-reads"),
     /** The field `tls`, which is absent if no port uses mTLS. */
     ...parseTlsSettings(get),
     tlsAllow: list("tls-allow"),

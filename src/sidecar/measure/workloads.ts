@@ -5,6 +5,7 @@ import { measured, type Reading } from "./reading.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { LocalNomadReadings } from "./local-nomad.js";
+import { withoutArguments } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 
 /** The signed state lists at most this many endpoints of one allocation. */
@@ -44,7 +45,7 @@ function allocationToWorkload(a: NodeAllocation): Workload {
     taskGroup: a.taskGroup,
     status: a.clientStatus,
     createdAtMs: a.createdAtMs,
-    source: a.source,
+    source: a.source && { ...a.source, imageRef: withoutArguments(a.source.imageRef) },
     endpoints: a.endpoints.length === 0 ? undefined : a.endpoints.slice(0, MAX_ENDPOINTS),
   });
 }

@@ -1,10 +1,13 @@
 /** Implements the calls that check the Nomad token of an API caller. */
+import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
-import { NomadError, type SendNomadCall } from "../call.js";
+import { JOB_LIST, NomadError, type SendNomadCall } from "../call.js";
 import { aclToken } from "../decode.js";
 import { permissionTests } from "../permissions.js";
 
 const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
+const NAMESPACE_LIST = { operation: "namespaces", needs: "any namespace", path: "/v1/namespaces", stale: true };
+const namespaceNames = json.array(json.property("Name", json.text));
 
 export function tokenCalls(send: SendNomadCall) {
   return {
@@ -39,6 +42,18 @@ export function tokenCalls(send: SendNomadCall) {
         if (error.code === "permission" || error.code === "not-found") return refused;
         throw error;
       }
+    },
+    /**
+     * Returns true if the token may list the jobs of every namespace that the sidecar's own token sees. Each one is tried,
+     * because Nomad silently leaves the forbidden ones out of a list of all namespaces' jobs.
+     */
+    mayListAllJobs: async (token: string, signal?: AbortSignal): Promise<boolean> => {
+      for (const namespace of await send(NAMESPACE_LIST, namespaceNames.read, { signal })) {
+        const call = { ...JOB_LIST, query: { namespace, per_page: "1" }, stale: true };
+        const listed = send(call, () => true, { token, signal });
+        if ((await undefinedOnError("permission", listed)) === undefined) return false;
+      }
+      return true;
     },
     /** Returns true if the token may submit jobs in the sidecar's namespace. */
     maySubmit: async (token: string, drivers: readonly string[], signal: AbortSignal): Promise<boolean> =>

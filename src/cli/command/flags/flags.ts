@@ -56,7 +56,7 @@ export type SourceFlags = SidecarFlags &
   Partial<Interfaces.InferredFlags<typeof consulFlags>> & {
     /** PlainCommand adds this function if the other flags allow a read from Consul without --consul. */
     fallsBackToConsul?: () => Promise<boolean>;
-    /** PlainCommand adds this function if the user has named no sidecar, so that a refused change may go to Consul. */
+    /** PlainCommand adds this function if the user has named no sidecar, so that a refused call may go to Consul. */
     usesConsulIfRefused?: () => Promise<boolean>;
     /** A command sets this if it has `datacentersFlag`, and reads ClusterSource.wan. */
     acceptsDatacenters?: true | undefined;

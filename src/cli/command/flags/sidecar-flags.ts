@@ -3,13 +3,15 @@ import { Flags, type Interfaces } from "@oclif/core";
 import { readPemFile } from "../../../base/node/pem.js";
 import { readTokenFile } from "../../../base/node/read-file.js";
 import { checkTokenFilePath, withDefaultLoopbackHost } from "../../../agents/settings.js";
-import { parseHostAndPort, parseTokenSetting, trimAndUnquote } from "../../../base/node/setting-text.js";
+import { parseHostAndPort, parseTokenSetting, SettingsError, trimAndUnquote } from "../../../base/node/setting-text.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
 import { UsageError } from "../failure.js";
-import { DEFAULT_SIDECAR_ADDRESS, warnIfTokenLeavesHost } from "../other-host.js";
+import { DEFAULT_SIDECAR_ADDRESS, isOtherHost, warnIfTokenLeavesHost } from "../other-host.js";
+import { printWarning } from "../../terminal/wrap.js";
 
 const helpGroup = "SIDECAR";
+const ENCRYPTION_ADVICE = "Use mTLS (--tls-ca, --tls-cert and --tls-key) or an SSH tunnel.";
 
 const fileFlag = (env: string, summary: string) => Flags.string({ summary, env, helpValue: "FILE", helpGroup });
 
@@ -34,19 +36,13 @@ export const sidecarFlags = {
     helpValue: "NAME",
     helpGroup,
   }),
-};
-export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags> & Pick<SidecarAddress, "onDevCluster">;
-
-export const apiTokenFlags = {
   "api-token-file": fileFlag(
     "IBRL_API_TOKEN_FILE",
     "File with the sidecar's API token (api.token in its state directory). " +
       "Alternatively, set NOMAD_TOKEN to a Nomad token.",
   ),
 };
-export interface ApiTokenFlags {
-  "api-token-file"?: string | undefined;
-}
+export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags> & Pick<SidecarAddress, "onDevCluster">;
 
 interface CallerTokens {
   apiToken?: string;
@@ -74,20 +70,45 @@ export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
 }
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
-export function callOptionsFromFlags(flags: SidecarFlags & ApiTokenFlags) {
+export function callOptionsFromFlags(flags: SidecarFlags) {
   const { address, tls, onDevCluster, ...tokens } = sidecarAndTokensFromFlags(flags);
   return { address, tls, onDevCluster, headers: headersOf(tokens) };
 }
 
+/**
+ * Returns the options of a call that only reads. Such a call may need no token, so an unusable one is only a warning. A
+ * NOMAD_TOKEN is usually set for other commands, so it never leaves this host unencrypted. Throws UsageError.
+ */
+export function readOptionsFromFlags(flags: SidecarFlags) {
+  const sidecar = sidecarFromFlags(flags);
+  const host = parseHostAndPort(sidecar.address)?.host ?? "";
+  const isExposed = sidecar.tls === undefined && isOtherHost(host);
+  const tokens = {
+    ...usableTokens(() => callerTokens(flags, {})),
+    ...(!isExposed && usableTokens(() => callerTokens({}))),
+  };
+  if (isExposed && tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, ENCRYPTION_ADVICE);
+  return { ...sidecar, headers: headersOf(tokens), quiet: true };
+}
+
+function usableTokens(read: () => CallerTokens): CallerTokens {
+  try {
+    return read();
+  } catch (error) {
+    if (!(error instanceof SettingsError)) throw error;
+    printWarning(`reading without a token that cannot be used: ${error.message}`);
+    return {};
+  }
+}
+
 /** Warns on stderr of each token that would leave this host unencrypted. Throws UsageError or SettingsError. */
-export function sidecarAndTokensFromFlags(flags: SidecarFlags & ApiTokenFlags): SidecarAddress & CallerTokens {
+export function sidecarAndTokensFromFlags(flags: SidecarFlags): SidecarAddress & CallerTokens {
   const sidecar = sidecarFromFlags(flags);
   const tokens = callerTokens(flags);
   if (sidecar.tls === undefined) {
     const host = parseHostAndPort(sidecar.address)?.host ?? "";
-    const advice = "Use mTLS (--tls-ca, --tls-cert and --tls-key) or an SSH tunnel.";
-    if (tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, advice);
-    if (tokens.nomadToken !== undefined) warnIfTokenLeavesHost("NOMAD_TOKEN", host, advice);
+    if (tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, ENCRYPTION_ADVICE);
+    if (tokens.nomadToken !== undefined) warnIfTokenLeavesHost("NOMAD_TOKEN", host, ENCRYPTION_ADVICE);
   }
   return { ...sidecar, ...tokens };
 }
@@ -118,7 +139,7 @@ function tlsFromFlags(flags: SidecarFlags): ClientTls | undefined {
 }
 
 /** Reads the tokens from --api-token-file and NOMAD_TOKEN, if given. Throws UsageError or SettingsError. */
-export function callerTokens(flags: ApiTokenFlags, env: NodeJS.ProcessEnv = process.env): CallerTokens {
+export function callerTokens(flags: Partial<SidecarFlags>, env: NodeJS.ProcessEnv = process.env): CallerTokens {
   const path = flags["api-token-file"];
   const nomadToken = env["NOMAD_TOKEN"];
   return {

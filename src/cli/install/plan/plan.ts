@@ -104,6 +104,7 @@ export function planInstall({ survey, installId, release, choices, files, consul
   const split = splitSettings({
     ...(needsCa && { CONSUL_CACERT: secretPath("consul_ca") }),
     ...(survey.consulHasAcls && { CONSUL_HTTP_TOKEN_FILE: CONSUL_TOKEN_FILE }),
+    ...((survey.consulHasAcls || survey.nomadHasAcls) && { IBRL_PRIVATE_READS: "true" }),
     ...choices.settings,
   });
   const task = (role: TokenRole, settings: Settings): TaskPlan => {

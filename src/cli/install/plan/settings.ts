@@ -80,7 +80,8 @@ export function splitSettings(settings: Settings): { sidecar: Settings; controll
     sidecar: only((variable) => !isPlacementSetting(variable)),
     controller: only((variable) => {
       const spec = specOf(variable);
-      return spec === undefined || (appliesToController(spec) && spec.group !== "Serving");
+      if (spec === undefined || spec.name === "private-reads") return true;
+      return appliesToController(spec) && spec.group !== "Serving";
     }),
   };
 }

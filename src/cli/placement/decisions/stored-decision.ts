@@ -14,7 +14,7 @@ import type { StoredRecords } from "../../../features/placement/stored-records.j
 import type { WorkloadStatus } from "../../../features/pinned-workloads/workload-status.js";
 import { CommandError } from "../../command/command-error.js";
 import { UsageError } from "../../command/failure.js";
-import { callOptionsFromFlags, type ApiTokenFlags } from "../../command/flags/sidecar-flags.js";
+import { callOptionsFromFlags } from "../../command/flags/sidecar-flags.js";
 import { type PolicyEvaluationFlags, warnOfUnsetPrices } from "./live-decision.js";
 import { whyChosen } from "../../../policy/explain/why.js";
 import { type RawPolicy, loadPolicy } from "../policies/policy-source.js";
@@ -37,7 +37,7 @@ export interface VerifiedDecision {
  */
 export async function recordDecision(
   policyRef: string,
-  options: PolicyEvaluationFlags & ApiTokenFlags,
+  options: PolicyEvaluationFlags,
 ): Promise<{ kept: VerifiedDecision; policy: RawPolicy }> {
   const { requestDecision: askToDecide } = await import("../../../features/placement/api/policy-client.js");
   const call = { ...callOptionsFromFlags(options), quiet: true };

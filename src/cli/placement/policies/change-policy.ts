@@ -16,18 +16,16 @@ import { PUT_BY_COMMAND } from "../../../policy/stored-policy.js";
 import { systemClock } from "../../../runtime/clock.js";
 import { CommandError } from "../../command/command-error.js";
 import type { SourceFlags } from "../../command/flags/flags.js";
-import { type ApiTokenFlags, callOptionsFromFlags } from "../../command/flags/sidecar-flags.js";
+import { callOptionsFromFlags } from "../../command/flags/sidecar-flags.js";
 import { withSource } from "../../sources/source.js";
 import { nomadAdvice } from "./nomad-advice.js";
 import { printNote } from "../../terminal/wrap.js";
-
-export type ChangeFlags = SourceFlags & ApiTokenFlags;
 
 /** A sidecar responds with this gRPC status if its own token lacks a permission. */
 const FAILED_PRECONDITION = 9;
 
 /** Returns the signed record. Rejects with ApiError, CommandError, ConsulError or PlacementError. */
-export function storeNamedPolicy(name: string, bytes: Uint8Array, flags: ChangeFlags): Promise<StoredDocument> {
+export function storeNamedPolicy(name: string, bytes: Uint8Array, flags: SourceFlags): Promise<StoredDocument> {
   return change(flags, {
     bySidecar: (options) => putPolicy(name, bytes, options),
     inConsul: (consul) =>
@@ -39,7 +37,7 @@ export function storeNamedPolicy(name: string, bytes: Uint8Array, flags: ChangeF
 }
 
 /** Rejects like storeNamedPolicy, and with NomadError. */
-export function removeNamedPolicy(name: string, flags: ChangeFlags): Promise<void> {
+export function removeNamedPolicy(name: string, flags: SourceFlags): Promise<void> {
   return change(flags, {
     bySidecar: (options) => requestRemoval(name, options),
     inConsul: async (consul) => {
@@ -50,7 +48,7 @@ export function removeNamedPolicy(name: string, flags: ChangeFlags): Promise<voi
 }
 
 async function change<T>(
-  flags: ChangeFlags,
+  flags: SourceFlags,
   ways: { bySidecar: (options: CallOptions) => Promise<T>; inConsul: (consul: ConsulConnection) => Promise<T> },
 ): Promise<T> {
   return withSource(flags, async ({ endpoint }) => {

@@ -2,13 +2,12 @@
 import { Args, Flags, type Interfaces } from "@oclif/core";
 import type { WorkloadClient } from "../../../features/pinned-workloads/api/workload-client.js";
 import { parseDuration } from "../../../runtime/settings/setting-values.js";
-import { apiTokenFlags, sidecarAndTokensFromFlags, sidecarFlags } from "../../command/flags/sidecar-flags.js";
+import { sidecarAndTokensFromFlags, sidecarFlags } from "../../command/flags/sidecar-flags.js";
 import { UsageError } from "../../command/failure.js";
 import { PlainCommand } from "../../command/plain-command.js";
 
 const workloadApiFlags = {
   ...sidecarFlags,
-  ...apiTokenFlags,
   timeout: Flags.custom<number>({
     summary: "Timeout for the sidecar's response, such as 90s or 5m. A number without a unit means seconds.",
     helpGroup: "SIDECAR",

@@ -21,6 +21,8 @@ const DOWN_CHECK_INTERVAL_MS = 5_000;
 /** A restart, or a move after a drain, takes less than this and is not reported. */
 const GRACE_MS = 15_000;
 const MAX_REASON_LENGTH = 300;
+/** Nomad quotes the URL of an artifact that it cannot download, which can contain a secret. */
+const URL_IN_TEXT = /https?:\/\/[^\s"]+/g;
 
 type NotRunning = Omit<WorkloadStatus, "allocationId" | "exitCode" | "passedOver">;
 
@@ -53,7 +55,7 @@ export class DownWorkloads {
         node: sanitizeText(node),
         status,
         decisionId,
-        reason: sanitizeText(reason.replaceAll(/\s+/g, " "), MAX_REASON_LENGTH),
+        reason: sanitizeText(reason.replaceAll(URL_IN_TEXT, "(URL)").replaceAll(/\s+/g, " "), MAX_REASON_LENGTH),
         sinceMs: this.#sinceMs.get(id) ?? Math.min(sinceMs || nowMs, nowMs),
       }));
     // A workload must be seen twice, because one that was just scaled up still has the time of its last allocation.

@@ -12,8 +12,11 @@ const EXPORTERS =
   "The placement leader exports this metric, and if the leader is a controller, " +
   "up to five sidecars export a copy.";
 
+/** The scrape is open, so with --private-reads one series without a name stands for the longest outage. */
+const HIDDEN_WORKLOAD = { id: "", workload: "(hidden)", reason: "run `hypercore cluster list`" };
+
 /** All callers with the same registry share the gauges. */
-export function leaderGauges(registry: Registry) {
+export function leaderGauges(registry: Registry, { hasPrivateReads = false } = {}) {
   const gaugeBy = (name: string, help: string, ...labels: string[]) =>
     (registry.getSingleMetric(name) as Gauge | undefined) ??
     metricFactories(registry).gaugeBy(name, `${help} ${EXPORTERS}`, ...labels);
@@ -55,8 +58,8 @@ export function leaderGauges(registry: Registry) {
     },
     setDown: (workloads: NonNullable<LeaderReport["down"]>, nowMs: number) => {
       down.reset();
-      for (const { id, name, reason, sinceMs } of workloads)
-        down.set({ id, workload: name, reason }, (nowMs - sinceMs) / 1_000);
+      for (const { id, name, reason, sinceMs } of workloads.toSorted((a, b) => b.sinceMs - a.sinceMs))
+        down.set(hasPrivateReads ? HIDDEN_WORKLOAD : { id, workload: name, reason }, (nowMs - sinceMs) / 1_000);
     },
     setRanksCurrent: (byPolicy: ReadonlyMap<string, boolean>) => {
       ranksCurrent.reset();

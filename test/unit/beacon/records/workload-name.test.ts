@@ -12,9 +12,9 @@ describe("workloadName", () => {
     [{ name: "web" }, "web"],
     [{}, "nginx:1.27"],
     [{ imageRef: "podman://docker.io/library/nginx:1.27" }, "nginx:1.27"],
-    [{ imageRef: "exec:///usr/bin/python3?arg=-m&arg=http.server&artifact=https://host/x" }, "python3 -m http.server"],
-    [{ imageRef: "raw_exec:///bin/sh?arg=-c&arg=echo%20one%3F%0Aecho%20two" }, "sh -c echo one? echo two"],
-    [{ imageRef: `exec:///x?arg=${"y".repeat(100)}` }, `x ${"y".repeat(57)}…`],
+    [{ imageRef: "exec:///usr/bin/python3?arg=-m&arg=http.server&artifact=https://host/x" }, "python3"],
+    [{ imageRef: "raw_exec:///bin/sh?arg=-c&arg=echo%20one%3F%0Aecho%20two" }, "sh"],
+    [{ imageRef: `exec:///${"y".repeat(100)}` }, `${"y".repeat(59)}…`],
   ])("shows a workload with %j as %j", (of, name) => {
     expect(workloadName({ job: "ibrl-1", source: { ...SOURCE, ...of } })).toBe(name);
   });

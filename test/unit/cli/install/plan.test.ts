@@ -115,6 +115,7 @@ describe("planInstall: settings", () => {
       CONSUL_HTTP_ADDR: "http://127.0.0.1:8500",
       CONSUL_HTTP_TOKEN_FILE: "/secrets/ibrl_consul_token",
       IBRL_LOG_LEVEL: "warn",
+      IBRL_PRIVATE_READS: "true",
     };
     expect(tasks.sidecar.settings).toEqual({
       ...common,

@@ -53,7 +53,7 @@ describe("normalizeArgv", () => {
     ["cluster:spawn --image nginx", "Did you mean --image-ref?"],
     ["probe -ca-file=hunter2", "Nonexistent flag: -ca-file. Did you mean --tls-ca?"],
     ["cluster:logs -fx", "Nonexistent flag: -fx. To list the flags, add --help."],
-    ["cluster:list --token=hunter2", "Set CONSUL_HTTP_TOKEN or NOMAD_TOKEN."],
+    ["cluster:list --token=hunter2", "Set CONSUL_HTTP_TOKEN or NOMAD_TOKEN, or use --api-token-file."],
     ["sidecar --consul-token hunter2", "or use --consul-token-file."],
     ["cluster:stop -token:hunter2", "or use --api-token-file."],
     ["sidecar --consul-http-auth=ann:hunter2", "Set CONSUL_HTTP_AUTH"],

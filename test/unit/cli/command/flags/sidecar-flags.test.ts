@@ -1,5 +1,9 @@
 import { jest } from "@jest/globals";
-import { callOptionsFromFlags, type SidecarFlags } from "../../../../../src/cli/command/flags/sidecar-flags.js";
+import {
+  callOptionsFromFlags,
+  readOptionsFromFlags,
+  type SidecarFlags,
+} from "../../../../../src/cli/command/flags/sidecar-flags.js";
 
 describe("callOptionsFromFlags", () => {
   afterEach(() => void jest.restoreAllMocks());
@@ -17,5 +21,25 @@ describe("callOptionsFromFlags", () => {
     expect(stderr.mock.calls.flat()).toEqual(
       host === undefined ? [] : [expect.stringContaining(`NOMAD_TOKEN is sent to ${host} unencrypted`)],
     );
+  });
+});
+
+describe("readOptionsFromFlags", () => {
+  afterEach(() => void jest.restoreAllMocks());
+
+  test.each([
+    [{ "grpc-addr": "127.0.0.1:8000" }, true, ""],
+    [{ "grpc-addr": "placer.example:8000", "tls-server-name": "placer" }, true, ""],
+    [{ "grpc-addr": "placer.example:8000" }, false, ""],
+    [
+      { "grpc-addr": ":8000", "api-token-file": "/nowhere/api.token" },
+      true,
+      expect.stringContaining("--api-token-file"),
+    ],
+  ])("with %j, sends NOMAD_TOKEN: %s", (flags, isSent, warning) => {
+    jest.replaceProperty(process, "env", { NOMAD_TOKEN: "hunter2" });
+    const stderr = jest.spyOn(process.stderr, "write").mockReturnValue(true);
+    expect(readOptionsFromFlags(flags as SidecarFlags).headers).toEqual(isSent ? { "x-nomad-token": "hunter2" } : {});
+    expect(stderr.mock.calls.join()).toEqual(warning);
   });
 });
