@@ -9,7 +9,7 @@ import { problemText } from "../../../policy/wording.js";
 import { UsageError } from "../../command/failure.js";
 import { type PolicySummary, purposeText, type SteeringState } from "./summary-view.js";
 import { fetchStoredPolicy } from "./policy-source.js";
-import { oneSideAdvice } from "./rank-warnings.js";
+import { oneSideAdvice } from "./one-side-advice.js";
 
 /** Each name is that of a stored or a shipped policy. Rejects with ApiError or ConsulError. */
 export async function readPolicySummaries(names: readonly string[], stored: StoredRecords): Promise<PolicySummary[]> {

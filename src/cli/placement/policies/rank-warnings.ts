@@ -1,10 +1,6 @@
 /** Words the warnings of `policy render`. */
 import type { RankStatus } from "../../../features/steering/ranks/rank-status.js";
-import { hasTarget, type Policy } from "../../../policy/file/policy.js";
-
-const ONE_SIDE_ADVICE =
-  "IBRL does not see healthy clients both inside and outside the target's zone, so the spread treats all healthy " +
-  "clients alike. If your cluster has only one site, render the blocks with --no-spread to prefer the nearest clients.";
+import type { Policy } from "../../../policy/file/policy.js";
 
 /** `status` is undefined if there is no placement leader, or if it does not rank by the policy. */
 export function rankStatusWarnings(name: string, status: RankStatus | undefined): readonly string[] {
@@ -18,12 +14,6 @@ export function rankStatusWarnings(name: string, status: RankStatus | undefined)
   return status.problem === undefined
     ? status.warnings
     : [`${notWritten} The placement leader says: ${status.problem}`];
-}
-
-/** Returns advice if the leader has written all ranks, and the spread has only one side to choose from. */
-export function oneSideAdvice(policy: Policy | undefined, status: RankStatus | undefined): string | undefined {
-  const isSettled = status?.problem === undefined && (status?.pendingClients ?? 0) === 0;
-  return hasTarget(policy) && isSettled && status?.hasBothSides === false ? ONE_SIDE_ADVICE : undefined;
 }
 
 /** All jobs share one rank, so it cannot express what depends on a job. A WebAssembly module has no such rules. */

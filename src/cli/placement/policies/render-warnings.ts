@@ -20,7 +20,8 @@ import { AgentError } from "../../../agents/agent-error.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { UsageError } from "../../command/failure.js";
 import type { SourceFlags } from "../../command/flags/flags.js";
-import { oneSideAdvice, rankStatusWarnings, unsharedRuleWarnings } from "./rank-warnings.js";
+import { oneSideAdvice } from "./one-side-advice.js";
+import { rankStatusWarnings, unsharedRuleWarnings } from "./rank-warnings.js";
 import { type PlacementSource, withPlacementSource } from "../../sources/placement-source.js";
 import { readNodes } from "../../sources/source.js";
 

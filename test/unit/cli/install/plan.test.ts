@@ -126,6 +126,16 @@ describe("planInstall: settings", () => {
     expect(tasks.controller.settings).toEqual({ ...common, IBRL_NOMAD_POLICIES: "cost-optimized,*" });
   });
 
+  test.each([
+    [{ consulHasAcls: true, nomadHasAcls: false }, {}, "true"],
+    [{ consulHasAcls: false, nomadHasAcls: true }, {}, "true"],
+    [{ consulHasAcls: false, nomadHasAcls: false }, {}, undefined],
+    [{ consulHasAcls: true, nomadHasAcls: true }, { "private-reads": "false" }, "false"],
+  ])("with %j and --set %j, both jobs have private-reads=%s", (facts, set, value) => {
+    const { sidecar, controller } = planned(facts, { set }).tasks;
+    expect([sidecar, controller].map(({ settings }) => settings["IBRL_PRIVATE_READS"])).toEqual([value, value]);
+  });
+
   test("an empty value restores the default of a new install, and not that of a sidecar", () => {
     const survey = surveyOf();
     const choices = defaultChoices(survey);
