@@ -47,6 +47,7 @@ const CONTROLLER_NAMES = new Set<SettingName>([
   "http-bind-addr",
   "http-host-name",
   "insecure-bind",
+  "private-reads",
   "probe-scans",
 ]);
 

@@ -52,9 +52,10 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
     "Set --api-token-file to the file api.token in the sidecar's state directory, or set NOMAD_TOKEN to a Nomad token.",
   ],
   private: [
-    "Set NOMAD_TOKEN to a token that may list the jobs of every namespace. To another host, it is sent only with TLS.",
+    "Set NOMAD_TOKEN to a token that may list the jobs of every namespace.",
     "Or set --api-token-file to the file api.token in the sidecar's state directory.",
-    "Or add --consul, with a Consul token of the role `reader`.",
+    "A token is sent to another host only with TLS.",
+    "You can also add --consul, with a Consul token of the role `reader`.",
   ],
   busy: ["Try again in a second."],
   protocol: [

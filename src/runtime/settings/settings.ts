@@ -227,8 +227,8 @@ export const CORE_SETTINGS = [
   beaconSetting(
     "beacon-price-from",
     "text",
-    "Prices of incoming traffic by its source, such as internet=0 or all=0. Other incoming traffic costs the " +
-      "same as outgoing traffic.",
+    "Prices of incoming traffic by its source, such as other-zone=0.01 or all=0. Without a price here, " +
+      "downloads from the internet are free, and other incoming traffic costs the same as outgoing traffic.",
   ),
   beaconSetting(
     "beacon-ranges",

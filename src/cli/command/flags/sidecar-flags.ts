@@ -11,7 +11,6 @@ import { DEFAULT_SIDECAR_ADDRESS, isOtherHost, warnIfTokenLeavesHost } from "../
 import { printWarning } from "../../terminal/wrap.js";
 
 const helpGroup = "SIDECAR";
-const ENCRYPTION_ADVICE = "Use mTLS (--tls-ca, --tls-cert and --tls-key) or an SSH tunnel.";
 
 const fileFlag = (env: string, summary: string) => Flags.string({ summary, env, helpValue: "FILE", helpGroup });
 
@@ -76,18 +75,16 @@ export function callOptionsFromFlags(flags: SidecarFlags) {
 }
 
 /**
- * Returns the options of a call that only reads. Such a call may need no token, so an unusable one is only a warning. A
- * NOMAD_TOKEN is usually set for other commands, so it never leaves this host unencrypted. Throws UsageError.
+ * Returns the options of a call that only reads. Such a call may need no token, and the tokens in the environment are
+ * often meant for other commands. So an unusable one is only a warning, and none leaves this host unencrypted. Throws
+ * UsageError.
  */
 export function readOptionsFromFlags(flags: SidecarFlags) {
   const sidecar = sidecarFromFlags(flags);
-  const host = parseHostAndPort(sidecar.address)?.host ?? "";
-  const isExposed = sidecar.tls === undefined && isOtherHost(host);
-  const tokens = {
-    ...usableTokens(() => callerTokens(flags, {})),
-    ...(!isExposed && usableTokens(() => callerTokens({}))),
-  };
-  if (isExposed && tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, ENCRYPTION_ADVICE);
+  const isExposed = sidecar.tls === undefined && isOtherHost(parseHostAndPort(sidecar.address)?.host ?? "");
+  const tokens = isExposed
+    ? {}
+    : { ...usableTokens(() => callerTokens(flags, {})), ...usableTokens(() => callerTokens({})) };
   return { ...sidecar, headers: headersOf(tokens), quiet: true };
 }
 
@@ -107,8 +104,9 @@ export function sidecarAndTokensFromFlags(flags: SidecarFlags): SidecarAddress &
   const tokens = callerTokens(flags);
   if (sidecar.tls === undefined) {
     const host = parseHostAndPort(sidecar.address)?.host ?? "";
-    if (tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, ENCRYPTION_ADVICE);
-    if (tokens.nomadToken !== undefined) warnIfTokenLeavesHost("NOMAD_TOKEN", host, ENCRYPTION_ADVICE);
+    const advice = "Use mTLS (--tls-ca, --tls-cert and --tls-key) or an SSH tunnel.";
+    if (tokens.apiToken !== undefined) warnIfTokenLeavesHost("the API token", host, advice);
+    if (tokens.nomadToken !== undefined) warnIfTokenLeavesHost("NOMAD_TOKEN", host, advice);
   }
   return { ...sidecar, ...tokens };
 }
