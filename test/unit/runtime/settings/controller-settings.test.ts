@@ -29,11 +29,13 @@ describe("resolveControllerSettings", () => {
       IBRL_TRUST_MODE: "open",
       IBRL_STATE_DIR: "/alloc/data",
       IBRL_HTTP_BIND_ADDR: "127.0.0.1:23456",
+      IBRL_PRIVATE_READS: "true",
       NOMAD_TOKEN: "secret",
     };
     expect(resolveControllerSettings({ ...HOST, env })).toMatchObject({
       placement: { rankedPolicies: ["cost-optimized", "*"] },
       trustMode: "open",
+      hasPrivateReads: true,
       stateDir: "/alloc/data",
       httpBind: { port: 23_456 },
       nomadEnv: { NOMAD_TOKEN: "secret" },
