@@ -5,8 +5,7 @@
 
 job "api" {
   meta {
-    ibrl_follow_ranks      = "true"
-    ibrl_cross_datacenters = "true" # only needed if your zones are Nomad datacenters
+    ibrl_follow_ranks = "true"
   }
 
   # `hypercore policy render near-pg` prints these three blocks. Two allocations run beside the database, and the third

@@ -55,6 +55,8 @@ interface ModelJob {
   /** Only these clients have room. By default, `hasRoom` applies to all. */
   fitsOn?: (clientId: string) => boolean;
   followsRanks?: boolean;
+  /** The value of ibrl_rebalance. */
+  rebalance?: string;
   /** Replacements start on this node. The default is node 1. */
   replacesOnNode?: number;
   count: number;
@@ -83,6 +85,10 @@ export class EligibilityModel {
   sides = "";
   /** The numbers of the nodes with a borrowed rank. Their entry in `ranks` must be 5. */
   borrowerNodes: number[] = [];
+  /** The rank that Nomad still shows for each held node. */
+  readonly heldRanks = new Map<number, Rank>();
+  /** The numbers of the nodes that fail every constraint. */
+  excludedNodes: number[] = [];
   scope: Partial<RankScope> = {};
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
@@ -218,7 +224,7 @@ export class EligibilityModel {
   startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs?: number): void {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
-        const { id, consulNode: node, pool, datacenter, isEligible } = this.client(i + 1);
+        const { id, consulNode: node, pool, datacenter, isEligible, isDraining, lastDrain } = this.client(i + 1);
         const borrowedPolicies = this.borrowerNodes.includes(i + 1) ? ["near"] : [];
         return {
           id,
@@ -226,6 +232,9 @@ export class EligibilityModel {
           pool,
           datacenter,
           isSchedulable: isEligible,
+          isDraining,
+          lastDrain,
+          ...(this.heldRanks.has(i + 1) && { held: { ranks: new Map([["near", this.heldRanks.get(i + 1)!]]) } }),
           borrowedPolicies,
           ranks: new Map([["near", rank]]),
           sides: sidesOf(this.sides[i]?.toLowerCase()),
@@ -240,6 +249,14 @@ export class EligibilityModel {
       pause: this.pause,
       ranks,
       scopeOf: () => ({ ...WITHIN_EACH_POOL, ...this.scope }),
+      userJobs: { clientsOutside: async () => this.excludedNodes.map((n) => `client-${n}`) },
+      readClients: async () =>
+        [...this.clients.values()].map((one) => ({
+          ...one,
+          node: one.consulNode,
+          isSchedulable: one.isEligible,
+          ranks: new Map(),
+        })),
       valuesOf: (id) => (attribute) => this.clients.get(id)?.properties.get(attribute),
       targetOf: () => this.target,
       areWritesBehind: () => this.areWritesBehind,
@@ -327,18 +344,26 @@ export class EligibilityModel {
         ),
       followingJobs: () =>
         read("list jobs", () =>
-          [...this.jobs].flatMap(([jobId, job]) => (job.followsRanks ? { namespace: "default", jobId } : [])),
+          [...this.jobs].flatMap(([jobId, { followsRanks, rebalance = "false" }]) => {
+            const hasRebalanceKey = rebalance !== "false";
+            return followsRanks || hasRebalanceKey ? { namespace: "default", jobId, hasRebalanceKey } : [];
+          }),
         ),
       runningJobs: () =>
         read("list jobs", () =>
           [...this.jobs].map(([jobId, { version }]) => ({ namespace: "default", jobId, modifyIndex: version })),
         ),
       job: async (name) => {
-        const { count, version, group, fields, followsRanks, hasMeta } = await read(`read ${name.jobId}`, () =>
-          jobOf(name.jobId),
+        const { count, version, group, fields, followsRanks, rebalance, hasMeta } = await read(
+          `read ${name.jobId}`,
+          () => jobOf(name.jobId),
         );
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
-        const Meta = { ibrl_follow_ranks: String(followsRanks), ibrl_leave_bad_hosts: String(hasMeta) };
+        const Meta = {
+          ibrl_follow_ranks: String(followsRanks),
+          ibrl_leave_bad_hosts: String(hasMeta),
+          ...(rebalance && { ibrl_rebalance: rebalance }),
+        };
         const document = {
           Type: "service",
           Meta,

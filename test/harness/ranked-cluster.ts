@@ -247,6 +247,8 @@ export class RankedCluster {
             modifyIndex,
             isReady: !isDown,
             isEligible: !isDrained,
+            isDraining: false,
+            lastDrain: "",
             pool,
             datacenter,
           }),

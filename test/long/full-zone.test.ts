@@ -164,7 +164,7 @@ independentCase("`cluster explain` says once that the near zone is full, for all
     await eventually(async () => {
       const text = await lab.run(`hypercore cluster explain ${name} --consul`);
       note(text);
-      expect(text.match(/No better node has room for the allocation: memory exhausted/g)).toHaveLength(1);
+      expect(text.match(/The allocation does not fit on .*?: memory exhausted/g)).toHaveLength(1);
       expect(text).not.toContain("policy render");
     }, MINUTES);
 });

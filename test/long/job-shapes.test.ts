@@ -189,7 +189,7 @@ describe("jobs with the blocks of near-db", () => {
     const before = { api: await idsOf("api"), single: await idsOf("single"), plain: await idsOf("plain") };
     await moveDatabase("b");
     await eventually(async () => expect(JSON.stringify(await zoned.ledger())).toContain("has room"), PATIENTLY);
-    expect(await explain("api", "--namespace=shop")).toMatch(/No better node has room for the allocation: .*exhausted/);
+    expect(await explain("api", "--namespace=shop")).toMatch(/The allocation does not fit on .*exhausted/);
     expect(await idsOf("api")).toEqual(before.api);
 
     await zoned.fill(() => 0.2);

@@ -5,7 +5,7 @@ import { forEachConcurrently } from "../../base/for-each-concurrently.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
 import { type JobName, jobNames } from "./job-name.js";
-import { FOLLOW_META_KEY } from "./steering/move-keys.js";
+import { HAS_MOVE_MODE } from "./steering/move-keys.js";
 import { allocationHealthFields, isActiveDeployment } from "./steering/health.js";
 
 const MAX_CONCURRENT_READS = 4;
@@ -53,7 +53,7 @@ export function userJobCalls(send: SendNomadCall) {
     },
     /** Lists the jobs that can still run, without those that another job has launched. */
     revisions: (which: "all" | "following") => {
-      const filter = which === "all" ? 'ParentID == ""' : `"${FOLLOW_META_KEY}" in Meta and ParentID == ""`;
+      const filter = which === "all" ? 'ParentID == ""' : `(${HAS_MOVE_MODE}) and ParentID == ""`;
       return send({ ...JOB_LIST, query: { namespace: "*", filter } }, decodeRevisions);
     },
     /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */

@@ -77,6 +77,8 @@ export function createSteering(core: Core, placement: Placement): Steering {
     pause,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
+    userJobs: nomad.userJobs,
+    readClients: (datacenter, signal) => metadata.read(datacenter, signal),
     valuesOf: (id) => metadata.valuesOf(id),
     targetOf: (policy) => ranks.targetOf(policy),
     areWritesBehind: () => ranks.areWritesBehind(),
@@ -88,7 +90,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     metrics,
     guard,
     mode: settings.eligibility,
-    follower: settings.rankedPolicies.length > 0 ? follower : undefined,
+    follower,
     standingOf: (clientId, group) => {
       const client = ranks.current()?.find(({ id }) => id === clientId);
       return { node: client?.node, rank: client?.ranks.get(policiesOf(group)[0] ?? "") };

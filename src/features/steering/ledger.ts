@@ -57,12 +57,18 @@ export const GOALS = [
   "near", // At least half of the group runs in the target's zone.
   "far", // At most three quarters do.
   "rank", // Each allocation has the best rank that its affinities tell apart.
+  "spread", // The group is spread out as its own spread blocks ask.
+  "crowding", // No client runs half of the group while an equally good one runs none.
 ] as const;
 export type Goal = (typeof GOALS)[number];
 
 /** Any other goal evens a group out, which is never urgent. */
 export function seeksBetterRank(goal: Goal): boolean {
   return goal === "faulty" || goal === "near" || goal === "rank";
+}
+
+export function isRebalancing(goal: Goal | undefined): boolean {
+  return goal === "spread" || goal === "crowding";
 }
 
 /** A leader of release 0.13 drops the field, and a later one might have other goals. */
@@ -141,6 +147,18 @@ const attemptFields = {
   ),
 };
 
+/** Describes how a group's rebalancing has fared (follow/rebalance/misses.ts). */
+export type Rebalancing = RecordOf<typeof rebalancingFields>;
+const rebalancingFields = {
+  namespace: text,
+  jobId: text,
+  group: text,
+  rulesHash: text,
+  missesAtMs: arrayOrEmpty(count),
+  /** The last move and the client that it left, unless it was a miss. */
+  lastMove: optional(object({ allocationId: text, clientId: text, goal, atMs: count, hasGained: flag })),
+};
+
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
 export type LedgerAction = RecordOf<typeof actionFields>;
 const actionFields = {
@@ -167,7 +185,7 @@ const dryRunFields = {
   waiting: arrayOrEmpty(text),
 };
 
-/** Holds the state of the jobs that follow their ranks. */
+/** Holds the state of the jobs that follow their ranks or are rebalanced. */
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
   attempts: arrayOrEmpty(object(attemptFields)),
@@ -175,6 +193,8 @@ const followingFields = {
   stays: arrayOrEmpty(object({ allocationId: text, goal, code: optional(text), reason: string })),
   /** A list of its own, so that dry runs cannot push the actions out. */
   dryRuns: optional(arrayOrEmpty(object(dryRunFields))),
+  /** A leader of release 0.13 drops this list. It would take an attempt for a move toward a better rank. */
+  rebalancing: optional(arrayOrEmpty(object(rebalancingFields))),
 };
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */

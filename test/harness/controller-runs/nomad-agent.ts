@@ -61,6 +61,8 @@ class NomadRequest {
       case "GET /v1/agent/members":
         return { ServerRegion: "global", Members: [{ Status: "alive", Tags: { region: "global", build: "1.11.3" } }] };
       case "GET /v1/nodes":
+        // Every client meets the requirements of every job.
+        if (query["filter"]?.startsWith("not (")) return [];
         return nomad.clients.filter(({ isSpare }) => !isSpare).map(listedClientJson);
       case "GET /v1/node/ID":
         return clientJson(this.#client(id));
@@ -206,8 +208,8 @@ class NomadRequest {
 
 /** Parses one condition of a filter. Nomad filters whole allocations, whose `Job.Type` is the list's `JobType`. */
 function parseCondition(text: string): (entry: Record<string, unknown>) => boolean {
-  const key = /^"(\w+)" in Meta$/.exec(text)?.[1];
-  if (key !== undefined) return (entry) => key in (entry["Meta"] as object);
+  const keys = [...text.matchAll(/"(\w+)" in Meta/g)].map(([, key = ""]) => key);
+  if (keys.length > 0) return (entry) => keys.some((key) => key in (entry["Meta"] as object));
   const [, field, operator, value = ""] = /^([\w.]+) (==|!=|matches) "([^"]*)"$/.exec(text) ?? [];
   if (field === undefined) throw new Error(`The model of Nomad lacks the filter ${text}`);
   return (entry) => {

@@ -25,14 +25,17 @@ export function listedClientJson(client: ModelClient) {
     Status: client.isDown ? "down" : "ready",
     SchedulingEligibility: client.isEligible ? "eligible" : "ineligible",
     Drain: client.isDraining,
+    LastDrain:
+      client.lastDrainAtMs === undefined
+        ? null
+        : { StartedAt: timestamp(client.lastDrainAtMs), Status: client.isDraining ? "draining" : "complete" },
     CreateIndex: client.createIndex,
     ModifyIndex: client.modifyIndex,
   };
 }
 
 export function clientJson(client: ModelClient) {
-  const { index, meta, isDraining, lastDrainAtMs, eligibilityEvents } = client;
-  const drain = { StartedAt: timestamp(lastDrainAtMs), Status: isDraining ? "draining" : "complete" };
+  const { index, meta, eligibilityEvents } = client;
   return {
     Attributes: {
       "unique.consul.name": `node-${index + 1}`,
@@ -43,7 +46,6 @@ export function clientJson(client: ModelClient) {
     Meta: Object.fromEntries(meta),
     Drivers: { exec: { Detected: true, Healthy: true } },
     StatusUpdatedAt: Math.floor(NOW_MS / 1_000),
-    LastDrain: lastDrainAtMs === undefined ? null : drain,
     Events: eligibilityEvents.slice(-10).map((event) => ({
       Message: `Node marked as ${event.isEligible ? "eligible" : "ineligible"} for scheduling`,
       CreateIndex: event.index,

@@ -60,6 +60,8 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
       pause,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
+      userJobs: { clientsOutside: async () => [] },
+      readClients: async () => keeper.current() ?? [],
       valuesOf: () => () => undefined,
       targetOf: (policy) => keeper.targetOf(policy),
       areWritesBehind: () => keeper.areWritesBehind(),

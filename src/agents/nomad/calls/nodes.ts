@@ -2,7 +2,7 @@
 import * as json from "../../../base/json/json-fields.js";
 import { type BlockingCallOptions, NODE_LIST, type NodeMeta, nodePath, type NomadCallOptions } from "../call.js";
 import { decodeCapacities, decodeNode, decodeSelf, decodeServerVersions } from "../decode.js";
-import { listedClientFields } from "../steering/clients.js";
+import { drainFields, listedClientFields } from "../steering/clients.js";
 import type { NomadSender } from "./sender.js";
 
 const clientList = json.array(
@@ -11,6 +11,7 @@ const clientList = json.array(
     modifyIndex: json.at("ModifyIndex", json.count),
     name: json.at("Name", json.lenient(json.string)),
     ...listedClientFields,
+    ...drainFields,
   }),
 );
 

@@ -19,7 +19,7 @@ import { decodeClient, decodeClientList, namedClients } from "./clients.js";
 import { decodeCheckResults, decodeDeployingGroups } from "./health.js";
 import { type JobName, toJobName } from "../job-name.js";
 import { decodeMovableJob, decodeRunningJobs, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
-import { FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
+import { DRY_RUN, HAS_MOVE_MODE, hasMoveMode, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
 import { isDistinctProperty } from "./placement-rules.js";
 import { planSender } from "../plan.js";
 
@@ -35,19 +35,27 @@ export interface ExtraAllocations {
 }
 
 export function steeringCalls(send: SendNomadCall) {
-  /** Lists the service jobs that have opted in with the key, in all namespaces that the token may list. */
+  /** Lists the service jobs that have opted in, in all namespaces that the token may list. */
   const jobsWith = (
-    key: string,
+    filter: string,
     hasOptedIn: (keys: ReturnType<typeof readMoveKeys>) => boolean,
     options?: NomadCallOptions,
   ): Promise<JobRevision[]> => {
-    const query = { meta: "true", namespace: "*", filter: `"${key}" in Meta` };
+    const query = { meta: "true", namespace: "*", filter };
     const decode = (value: unknown) =>
       json
         .array(json.anyObject)
         .read(value)
         .filter((job) => job["Type"] === "service" && job["Stop"] !== true && hasOptedIn(readMoveKeys(job)))
-        .map((job) => ({ ...(readMoveKeys(job).isDryRun && { isDryRun: true }), ...jobRevision.read(job) }));
+        .map((job) => {
+          const { followsRanks, isDryRun, rebalanceMode, hasRebalanceKey } = readMoveKeys(job);
+          const isOnlyDry = (isDryRun || rebalanceMode === DRY_RUN) && !followsRanks && rebalanceMode !== "true";
+          return {
+            ...(isOnlyDry && { isDryRun: true }),
+            ...(hasRebalanceKey && rebalanceMode && { hasRebalanceKey }),
+            ...jobRevision.read(job),
+          };
+        });
     return send({ ...JOB_LIST, query }, decode, options);
   };
   const planWith = (
@@ -82,10 +90,9 @@ export function steeringCalls(send: SendNomadCall) {
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
     movableJobs: async (options?: NomadCallOptions) =>
-      (await jobsWith(LEAVE_BAD_HOSTS_META_KEY, (keys) => keys.leavesBadHosts, options)).map(toJobName),
-    /** Includes the jobs in a dry run. */
-    followingJobs: (options?: NomadCallOptions) =>
-      jobsWith(FOLLOW_META_KEY, (keys) => keys.followsRanks || keys.isDryRun, options),
+      (await jobsWith(`"${LEAVE_BAD_HOSTS_META_KEY}" in Meta`, (keys) => keys.leavesBadHosts, options)).map(toJobName),
+    /** Lists the jobs that follow the ranks or are rebalanced, including those in a dry run. */
+    followingJobs: (options?: NomadCallOptions) => jobsWith(HAS_MOVE_MODE, hasMoveMode, options),
     /** Lists the jobs that run or wait for a client, without those that another job has launched. */
     runningJobs: (options?: NomadCallOptions) => {
       const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };

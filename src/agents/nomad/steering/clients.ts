@@ -52,14 +52,18 @@ export const isDraining = json.mapped(
   (node) => node["Drain"] === true || Boolean(node["DrainStrategy"]),
 );
 
+export const drainFields = {
+  isDraining: json.at("", isDraining),
+  /** The start time of the client's last drain, which serves as that drain's ID. It is empty if there was none. */
+  lastDrain: json.at("LastDrain.StartedAt", json.stringOrEmpty),
+};
+
 const client = json.object({
   ...listedClientFields,
   name: json.at("Name", json.stringOrEmpty),
   attributes: json.at("Attributes", stringMap),
   properties: json.at("", json.mapped(json.anyObject, decodeClientProperties)),
-  isDraining: json.at("", isDraining),
-  /** The start time of the client's last drain, which serves as that drain's ID. It is empty if there was none. */
-  lastDrain: json.at("LastDrain.StartedAt", json.stringOrEmpty),
+  ...drainFields,
   /** The Raft index of the client's last change. */
   index: json.at("ModifyIndex", json.count),
   /** The changes of eligibility among the client's last ten events, oldest first. */

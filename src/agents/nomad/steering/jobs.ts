@@ -15,8 +15,10 @@ export type MovableJob = ReturnType<typeof decodeMovableJob>;
 export interface JobRevision extends JobName {
   /** An index that changes whenever the job is edited, scaled or stopped. */
   modifyIndex?: number | undefined;
-  /** True if the whole job has ibrl_follow_ranks = "dry-run". */
+  /** True if the job has asked only for dry runs. */
   isDryRun?: boolean;
+  /** True if the job has opted in with ibrl_rebalance. */
+  hasRebalanceKey?: boolean;
 }
 
 const jobRevisionFields = { modifyIndex: json.at("JobModifyIndex", json.optional(json.count)), ...jobNameFields };
@@ -51,12 +53,9 @@ const movableJob = json.object({
 
 export function decodeMovableJob(value: unknown) {
   const document = json.anyObject.read(value);
-  const { followsRanks, isDryRun, crossesDatacenters } = readMoveKeys(document);
   return {
     document,
-    followsRanks,
-    isDryRun,
-    crossesDatacenters,
+    ...readMoveKeys(document),
     ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
     isParent: Boolean(document["Periodic"] ?? document["ParameterizedJob"]) && !document["ParentID"],
@@ -93,6 +92,31 @@ const reschedulePolicy = json.object({
   isUnlimited: json.at("ReschedulePolicy.Unlimited", flag),
 });
 
+const amount = (name: string) => json.at(`Resources.${name}`, json.withDefault(json.count, 0));
+const taskNeeds = json.property(
+  "Tasks",
+  json.arrayOrEmpty(
+    json.object({
+      cpuMhz: amount("CPU"),
+      cores: amount("Cores"),
+      memoryMb: amount("MemoryMB"),
+      hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
+      isSidecar: json.at("Lifecycle.Sidecar", flag),
+    }),
+  ),
+);
+
+/** Returns what Nomad reserves for an allocation. Tasks that run only before or after the others share their room. */
+function resourcesOf(group: json.JsonObject) {
+  const tasks = taskNeeds.read(group);
+  const total = (key: "cpuMhz" | "cores" | "memoryMb") => {
+    const sumOf = (hooks: readonly string[]) =>
+      tasks.reduce((sum, task) => sum + (task.isSidecar || hooks.includes(task.hook) ? task[key] : 0), 0);
+    return Math.max(...[["prestart"], ["", "poststart"], ["poststop"]].map(sumOf));
+  };
+  return { cpuMhz: total("cpuMhz"), cores: total("cores"), memoryMb: total("memoryMb") };
+}
+
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
   const { count, maxCount, configs, disk, volumes, forbidsReplacement, preventsReschedule } = taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
@@ -103,6 +127,7 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
     maxCount,
     ...readMoveKeys(job, group),
     services,
+    needs: resourcesOf(group),
     /** A service of the group whose changes restart the group's own tasks. */
     restartingService: ownServiceThatRestarts(group, services),
     /** True if Nomad replaces an allocation that has failed. */

@@ -6,9 +6,11 @@ import * as json from "../../../base/json/json-fields.js";
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";
 /** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
 export const FOLLOW_META_KEY = "ibrl_follow_ranks";
-/** With this value of that key, the leader only records what it would move. */
+/** A job sets this key in its `meta` to "true" to have its allocations spread out again as its own blocks ask. */
+export const REBALANCE_META_KEY = "ibrl_rebalance";
+/** With this value of either key, the leader only records what it would move. */
 export const DRY_RUN = "dry-run";
-/** With this key too, a healthy allocation is also stopped for a better node in another Nomad datacenter. */
+/** This key says whether a healthy allocation may be stopped for a node in another Nomad datacenter. */
 export const CROSS_DATACENTERS_META_KEY = "ibrl_cross_datacenters";
 /** With this key, a job or a group moves although data stays behind on the old node. */
 export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
@@ -16,6 +18,11 @@ export const LEAVE_DATA_META_KEY = "ibrl_leave_data";
 export const MIN_HEALTHY_META_KEY = "ibrl_min_healthy";
 /** With this key, a job or a group accepts that its templates restart it when another group moves. */
 export const MAY_RESTART_META_KEY = "ibrl_may_restart";
+
+export type MoveMode = "true" | typeof DRY_RUN;
+
+/** Nomad's filter for the jobs that might follow the ranks or be rebalanced. */
+export const HAS_MOVE_MODE = `"${FOLLOW_META_KEY}" in Meta or "${REBALANCE_META_KEY}" in Meta`;
 
 const meta = json.property("Meta", stringMap);
 
@@ -29,16 +36,36 @@ export function readMoveKeys(job: json.JsonObject, group: json.JsonObject = {}) 
   const ofGroup = meta.read(group);
   const isTrue = (key: string) => (ofGroup.get(key) ?? ofJob.get(key)) === "true";
   const hasOptedIn = (key: string) => ofJob.get(key) === "true" && isTrue(key);
-  const modes = [ofJob.get(FOLLOW_META_KEY), ofGroup.get(FOLLOW_META_KEY) ?? "true"];
+  const followMode = modeOf(ofJob.get(FOLLOW_META_KEY), ofGroup.get(FOLLOW_META_KEY));
+  const crossing = [ofJob, ofGroup].flatMap((level) => level.get(CROSS_DATACENTERS_META_KEY) ?? []);
   return {
-    followsRanks: hasOptedIn(FOLLOW_META_KEY),
+    followsRanks: followMode === "true",
     /** True if moves for a rank are only recorded. `followsRanks` is then false. */
-    isDryRun: modes.includes(DRY_RUN) && modes.every((mode) => mode === DRY_RUN || mode === "true"),
+    isDryRun: followMode === DRY_RUN,
+    /** Without the key, the mode is that of following. */
+    rebalanceMode: modeOf(ofJob.get(REBALANCE_META_KEY) ?? followMode, ofGroup.get(REBALANCE_META_KEY)),
+    hasRebalanceKey: ofJob.has(REBALANCE_META_KEY) || ofGroup.has(REBALANCE_META_KEY),
     leavesBadHosts: hasOptedIn(LEAVE_BAD_HOSTS_META_KEY),
+    /** True if the group may cross datacenters even for a policy without a target. */
     crossesDatacenters: hasOptedIn(CROSS_DATACENTERS_META_KEY),
+    /** True if it may cross them only to leave a faulty node. */
+    keepsDatacenter: crossing.some((value) => value !== "true"),
     mayLeaveData: isTrue(LEAVE_DATA_META_KEY),
     mayRestart: isTrue(MAY_RESTART_META_KEY),
     /** A job's meta does not count, so that one line cannot let each of its groups go down. */
     minHealthy: ofGroup.get(MIN_HEALTHY_META_KEY),
   };
+}
+
+function modeOf(ofJob: string | undefined, ofGroup = "true"): MoveMode | undefined {
+  const modes = [ofJob, ofGroup];
+  if (!modes.every((mode) => mode === "true" || mode === DRY_RUN)) return undefined;
+  return modes.includes(DRY_RUN) ? DRY_RUN : "true";
+}
+
+/** Returns true if the job or the group follows the ranks or is rebalanced, if only in a dry run. */
+export function hasMoveMode(
+  keys: Pick<ReturnType<typeof readMoveKeys>, "followsRanks" | "isDryRun" | "rebalanceMode">,
+) {
+  return keys.followsRanks || keys.isDryRun || keys.rebalanceMode !== undefined;
 }

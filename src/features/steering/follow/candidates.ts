@@ -1,12 +1,24 @@
 /** Applies the rule of goals.ts to a job: which allocations would gain from a move, and on which clients. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { DRY_RUN } from "../../../agents/nomad/steering/move-keys.js";
 import { groupByKey } from "../../../base/group-by.js";
-import { type Goal, GOALS } from "../ledger.js";
+import { type Goal, GOALS, isRebalancing, seeksBetterRank } from "../ledger.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
-import { isGood, RANK, type RankedClient, type RankScope } from "../ranks/rank.js";
+import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import { alternatives, betterClients, isSingle, type RankedAllocation, reachableClients } from "./follow-rules.js";
+import {
+  alternatives,
+  betterClients,
+  followModeOf,
+  isSingle,
+  NO_POLICY,
+  policiesOf,
+  type RankedAllocation,
+  type Reach,
+  reachableClients,
+  rebalanceModeOf,
+} from "./follow-rules.js";
 import { countOn, gainOf, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
 import { createRuleCheck, type JobLayout } from "./own-rules.js";
 import { surplusSide } from "./sides.js";
@@ -17,7 +29,9 @@ export interface FollowedJob extends JobLayout {
   all: readonly GroupAllocation[];
   allRanked: readonly RankedAllocation[];
   clients: readonly RankedClient[];
-  scopeOf: (policy: string) => RankScope;
+  /** The IDs of the bad and the unresponsive clients. */
+  avoided: ReadonlySet<string>;
+  scopeOf: (policy: string) => Reach;
   /** Returns undefined while the policy or its target cannot be read. */
   targetOf: (policy: string) => TargetState | undefined;
   nowMs: number;
@@ -26,6 +40,8 @@ export interface FollowedJob extends JobLayout {
 /** An allocation that falls short of a goal. It can be a candidate for several. */
 export interface Candidate extends RankedAllocation {
   goal: Goal;
+  /** True if a move for this goal is only recorded. */
+  isDryRun: boolean;
   /** The IDs of the clients for which the allocation may be stopped, or why there are none. */
   choice: Verdict<{ targets: string[] }>;
 }
@@ -35,38 +51,59 @@ interface Comparison extends FollowedJob {
   layout: Layout;
   /** The clients that are neither bad nor unresponsive. */
   usable: readonly RankedClient[];
-  scope: RankScope;
+  scope: Reach;
 }
 
 /** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
 export function candidatesOf(followed: FollowedJob, usable: readonly RankedClient[]): Candidate[] {
-  const { job, allRanked, scopeOf } = followed;
-  const candidates = [...groupByKey(allRanked, ({ group }) => group).values()].flatMap((members) => {
-    const layout = layoutOf(members[0] as RankedAllocation, followed);
-    const comparison = { ...followed, layout, usable, scope: scopeOf(layout.policy) };
-    const measures = measuresOf(layout);
-    return members.flatMap((ranked) => {
-      const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
-      return measures.flatMap((measure) => {
-        const { goal } = measure;
-        const gaining = gains.get(measure) ?? [];
-        const choice = choose(ranked, goal, gaining, comparison);
-        const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
-        return choice ? { candidate: { ...ranked, goal, choice }, change, crowd: countOn(layout, ranked.client) } : [];
-      });
-    });
-  });
+  const byGroup = groupByKey(followed.allRanked, ({ allocation }) => allocation.group);
+  const candidates = [...byGroup].flatMap(([name, members]) => candidatesIn(name, members, followed, usable));
   const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
   return candidates
     .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || a.change - b.change || b.crowd - a.crowd)
     .map(({ candidate }) => candidate);
 }
 
-function layoutOf({ allocation, group, policy }: RankedAllocation, { live, clients }: FollowedJob): Layout {
+function candidatesIn(
+  groupName: string,
+  members: readonly RankedAllocation[],
+  followed: FollowedJob,
+  usable: readonly RankedClient[],
+) {
+  const { job, live, scopeOf } = followed;
+  const layout = layoutOf(groupName, followed);
+  if (layout === undefined) return [];
+  const { group, policy, used } = layout;
+  // An unknown client belongs to another Consul datacenter, whose leader would rebalance the group at the same time.
+  const isWhole = used.length === live.filter((one) => one.group === groupName).length;
+  const [followMode, rebalanceMode] = [followModeOf(group), isWhole ? rebalanceModeOf(group) : undefined];
+  const measures = measuresOf(layout);
+  return members.flatMap((ranked) => {
+    const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
+    return measures.flatMap((measure) => {
+      const { goal } = measure;
+      const mode = isRebalancing(goal) ? rebalanceMode : followMode;
+      const scope = { ...scopeOf(policy), ...(isRebalancing(goal) && { crossesUnasked: true }) };
+      const gaining = gains.get(measure) ?? [];
+      const choice = mode && choose(ranked, goal, gaining, { ...followed, layout, usable, scope });
+      if (choice === undefined) return [];
+      const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
+      const candidate = { ...ranked, goal, isDryRun: mode === DRY_RUN, choice };
+      return { candidate, change, crowd: countOn(layout, ranked.client) };
+    });
+  });
+}
+
+/** Returns undefined if the job has no such group. */
+export function layoutOf(
+  groupName: string,
+  { job, live, clients, avoided, valuesOf }: FollowedJob,
+): Layout | undefined {
+  const group = job.groups.get(groupName);
   const used = live
-    .filter((one) => one.group === allocation.group)
+    .filter((one) => one.group === groupName)
     .flatMap(({ clientId }) => clients.find(({ id }) => id === clientId) ?? []);
-  return { group, policy, used };
+  return group && { group, policy: policiesOf(group)[0] ?? NO_POLICY, used, avoided, valuesOf };
 }
 
 /** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */
@@ -116,10 +153,11 @@ function reasonForNoGain(
   const surplus = surplusSide(group.count, sidesOf(layout));
   if (goal === "far") {
     if (surplus !== "near" || !mayLeaveNearSide(layout)(client)) return undefined;
-    const crossing = { ...ranked, group: { ...group, crossesDatacenters: true } };
+    const crossing = { ...ranked, group: { ...group, crossesDatacenters: true, keepsDatacenter: false } };
     return { code: "no-far-node", needsToCross: alternatives(crossing, job, gaining, scope).length > 0 };
   }
-  const better = goal === "faulty" || !isGood(rank) ? [] : betterClients(ranked, job, usable, scope);
+  const better =
+    seeksBetterRank(goal) && goal !== "faulty" && isGood(rank) ? betterClients(ranked, job, usable, scope) : [];
   if (better.length === 0) return undefined;
   if (goal === "rank") return { code: "ranks-not-preferred" };
   const isChanging = ({ sides, confirmedSides }: RankedClient) => sides?.has(policy) && !confirmedSides?.has(policy);

@@ -1,31 +1,32 @@
 /**
- * Keeps the records of the groups with ibrl_follow_ranks = "dry-run". Nothing moves in such a group, so a record also lists
+ * Keeps the records of the groups in a dry run. Nothing moves in such a group, so a record also lists
  * the allocations that were waiting to move. They get no further record until the ranks change. It does no I/O.
  */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import type { AllocationMove, DryRunRecord } from "../ledger.js";
+import { type AllocationMove, type DryRunRecord, isRebalancing } from "../ledger.js";
 import { actionOf } from "../moves/move-step.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
-import type { FollowedJob } from "./candidates.js";
-import type { RankedAllocation } from "./follow-rules.js";
+import type { Candidate, FollowedJob } from "./candidates.js";
+import { rankOf } from "./follow-rules.js";
 
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_RECORDS = 200;
 const MAX_WAITING = 1_000;
 
-/** The key changes when the node's rank becomes poor, so that this new reason to move gets a new record. */
-function keyOf({ allocation, rank }: RankedAllocation): string {
+/** A poor rank and an uneven group are new reasons to move, so they have their own keys and get a new record. */
+function keyOf({ allocation, rank, goal }: Candidate): string {
+  if (isRebalancing(goal)) return `${allocation.id}/uneven`;
   return `${allocation.id}${rank >= RANK.poor ? "/poor" : ""}`;
 }
 
 /** Returns a reason if the allocation is in a dry run, and needs no record or cannot get one. */
 export function reasonNotToRecord(
-  ranked: RankedAllocation,
+  ranked: Candidate,
   job: JobName,
   records: readonly DryRunRecord[],
 ): StayReason | undefined {
-  if (!ranked.group.isDryRun) return undefined;
+  if (!ranked.isDryRun) return undefined;
   const record = records.findLast((one) => jobKey(one) === jobKey(job) && one.waiting.includes(keyOf(ranked)));
   if (record?.allocationId === ranked.allocation.id) return { code: "dry-run", atMs: record.atMs };
   if (record !== undefined) return { code: "dry-run-queued" };
@@ -39,7 +40,7 @@ export function reasonNotToRecord(
 export function withRecord(
   records: readonly DryRunRecord[],
   move: AllocationMove,
-  waiting: readonly RankedAllocation[],
+  waiting: readonly Candidate[],
   targetId: string | undefined,
 ): DryRunRecord[] {
   const { namespace, jobId } = move;
@@ -63,7 +64,7 @@ export function withRecord(
 export function reviewRecord(
   record: DryRunRecord,
   { live, allRanked, clients, targetOf }: FollowedJob,
-  waiting: readonly RankedAllocation[],
+  waiting: readonly Candidate[],
 ): DryRunRecord {
   const stillWaits = (key: string) => {
     const allocation = live.find(({ id }) => id === key.split("/")[0]);
@@ -72,13 +73,14 @@ export function reviewRecord(
     const { policy } = ranked;
     const target = targetOf(policy);
     if (target === undefined) return true;
-    if (target.id !== record.targetId || keyOf(ranked) !== key) return false;
+    if (target.id !== record.targetId || key.endsWith("/poor") !== ranked.rank >= RANK.poor) return false;
     const runsGroup = (id: string) => live.some((one) => one.clientId === id && one.group === ranked.allocation.group);
     const isInDoubt = clients.some(
-      ({ id, isSchedulable, ranks, sides, confirmedSides }) =>
-        (isSchedulable && !ranks.has(policy)) || (sides?.has(policy) && !confirmedSides?.has(policy) && runsGroup(id)),
+      (one) =>
+        (one.isSchedulable && rankOf(one, policy) === undefined) ||
+        (one.sides?.has(policy) && !one.confirmedSides?.has(policy) && runsGroup(one.id)),
     );
-    return isInDoubt || waiting.some((one) => one.allocation.id === ranked.allocation.id);
+    return isInDoubt || waiting.some((one) => keyOf(one) === key);
   };
   return { ...record, waiting: record.waiting.filter(stillWaits) };
 }

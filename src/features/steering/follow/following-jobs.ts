@@ -1,4 +1,4 @@
-/** Keeps the jobs that follow the ranks, and reads one again only after it has changed. Calls reject with NomadError. */
+/** Keeps the jobs that follow the ranks or are rebalanced, and reads one again only after it has changed. Calls reject with NomadError. */
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
@@ -16,6 +16,8 @@ export class FollowingJobs {
   names: readonly JobName[] = [];
   /** The number of those that are not in a dry run. */
   movingCount = 0;
+  /** The keys of those that ask to be rebalanced, for which they need no ranks. */
+  rebalanced: ReadonlySet<string> = new Set();
   #listedAtMs = -Infinity;
   readonly #jobs = new Map<string, MovableJob>();
 
@@ -27,6 +29,7 @@ export class FollowingJobs {
     const listed = await nomad.followingJobs({ signal });
     this.names = listed.map(toJobName);
     this.movingCount = listed.filter(({ isDryRun }) => !isDryRun).length;
+    this.rebalanced = new Set(listed.filter(({ hasRebalanceKey }) => hasRebalanceKey).map(jobKey));
     this.#listedAtMs = clock.monoMs();
     const unchanged = listed.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex);
     retainJobs(this.#jobs, unchanged);

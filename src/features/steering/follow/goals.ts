@@ -3,8 +3,19 @@
  * above it, and its goal is the highest one that it improves. It does no I/O.
  */
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import { groupByKey } from "../../../base/group-by.js";
 import type { Goal } from "../ledger.js";
-import { isClearlyWorse, isGood, policyOfAttribute, RANK, type RankedClient, type Side } from "../ranks/rank.js";
+import {
+  isClearlyWorse,
+  isGood,
+  isRankOrSide,
+  policyOfAttribute,
+  RANK,
+  type RankedClient,
+  type Side,
+} from "../ranks/rank.js";
+import { NO_POLICY } from "./follow-rules.js";
+import { appliedSpreadsOf, type JobLayout, skewChange } from "./own-rules.js";
 import { hasSideSpread, renderedBlocksOf, surplusOn } from "./sides.js";
 
 /** Says where a group runs. */
@@ -13,6 +24,9 @@ export interface Layout {
   policy: string;
   /** The client of each live allocation, unless the leader does not know that client. */
   used: readonly RankedClient[];
+  /** The IDs of the bad and the unresponsive clients. */
+  avoided: ReadonlySet<string>;
+  valuesOf: JobLayout["valuesOf"];
 }
 
 export interface Measure {
@@ -25,7 +39,12 @@ export interface Measure {
 
 /** Returns the group's measures in the order of GOALS. The blocks of `--spread` treat all good ranks alike. */
 export function measuresOf(layout: Layout): Measure[] {
-  return [faultyClients(layout), ...(hasSideSpread(layout.group) ? sides(layout) : [ranks(layout)])];
+  return [
+    faultyClients(layout),
+    ...(hasSideSpread(layout.group) ? sides(layout) : [ranks(layout)]),
+    ownSpreads(layout),
+    crowding(layout),
+  ];
 }
 
 /** Returns the measure for which an allocation would move between these clients, or undefined if it should not. */
@@ -38,6 +57,19 @@ export function gainOf(measures: readonly Measure[], from: RankedClient, to: Ran
   return undefined;
 }
 
+/** Returns true if a replacement on `to` has improved the goal's measure, and worsened none above it. */
+export function hasReached(goal: Goal, measures: readonly Measure[], from: RankedClient, to: RankedClient): boolean {
+  const changes = measures
+    .slice(0, measures.findIndex((one) => one.goal === goal) + 1)
+    .map((one) => one.changeOf(from, to));
+  return (changes.at(-1) ?? 0) < 0 && changes.every((change) => change <= 0);
+}
+
+/** Returns true if a client that runs so many of a group is crowded, provided that an equally good one runs none. */
+export function isCrowded(onClient: number, count: number): boolean {
+  return onClient >= 2 && onClient * 2 >= count;
+}
+
 export function countOn({ used }: Layout, client: RankedClient): number {
   return used.filter(({ id }) => id === client.id).length;
 }
@@ -48,12 +80,13 @@ export function sidesOf({ used, policy }: Layout): (Side | undefined)[] {
 }
 
 /** Leaving a poor or refused client is worth an attempt even if the blocks leave the outcome to chance. */
-function faultyClients({ policy }: Layout): Measure {
-  const costOf = (client: RankedClient) => Math.max(0, (client.ranks.get(policy) ?? 0) - RANK.noData);
+function faultyClients({ policy, avoided }: Layout): Measure {
+  const rankOf = (client: RankedClient) => client.ranks.get(policy) ?? RANK.noData;
+  const costOf = (client: RankedClient) => Math.max(rankOf(client) - RANK.noData, Number(avoided.has(client.id)));
   return {
     goal: "faulty",
     changeOf: (from, to) => costOf(to) - costOf(from),
-    isWorthAStop: (_, to) => isGood(to.ranks.get(policy)),
+    isWorthAStop: (from, to) => rankOf(from) >= RANK.poor && isGood(rankOf(to)),
   };
 }
 
@@ -104,4 +137,40 @@ function ranks({ group, policy }: Layout): Measure {
     isWorthAStop: (from, to) =>
       isClearlyWorse(rankOf(from), rankOf(to)) && limits.some((limit) => rankOf(to) <= limit && rankOf(from) > limit),
   };
+}
+
+/** The percentages of a spread over a rank or a side are only weights, so it is no goal. */
+function ownSpreads(layout: Layout): Measure {
+  const { group, used, valuesOf } = layout;
+  const usedIds = used.map(({ id }) => id);
+  const changes = appliedSpreadsOf(group)
+    .filter(({ attribute }) => !isRankOrSide(attribute))
+    .map((spread) => skewChange(spread, group.count, usedIds, valuesOf));
+  return {
+    goal: "spread",
+    changeOf: (from, to) => changes.reduce((sum, changeOf) => sum + changeOf(from.id, to.id), 0),
+    isWorthAStop: (from, to) => areEquallyGood(layout, from, to),
+  };
+}
+
+/** Below half of the group, Nomad's bin packing outweighs its penalty for siblings, and most stops would be wasted. */
+function crowding(layout: Layout): Measure {
+  const byClient = groupByKey(layout.used, ({ id }) => id);
+  const countOf = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
+  return {
+    goal: "crowding",
+    changeOf: (from, to) => (from.id === to.id ? 0 : countOf(to) + 1 - countOf(from)),
+    isWorthAStop: (from, to) =>
+      isCrowded(countOf(from), layout.group.count) && countOf(to) === 0 && areEquallyGood(layout, from, to),
+  };
+}
+
+/** The job's own affinities are judged by own-rules.ts. */
+function areEquallyGood({ group, policy }: Layout, one: RankedClient, other: RankedClient): boolean {
+  if (policy === NO_POLICY) return true;
+  const [rank, otherRank] = [one.ranks.get(policy), other.ranks.get(policy)];
+  if (!isGood(rank) || !isGood(otherRank)) return false;
+  return hasSideSpread(group)
+    ? one.confirmedSides?.get(policy) === other.confirmedSides?.get(policy)
+    : rank === otherRank;
 }

@@ -4,10 +4,13 @@
  */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import { groupByKey } from "../../../base/group-by.js";
 import type { ClientValues } from "../../../policy/file/among.js";
 import { policyOfAttribute, RANK } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
 import { isRankBonus, ownSpreadsOf } from "./sides.js";
+
+export type Spread = MovableGroup["spreads"][number];
 
 export interface JobLayout {
   /** The live allocations of all groups. */
@@ -17,6 +20,8 @@ export interface JobLayout {
 
 /** For each operator that is evaluated here, the map says whether it matches an equal value. */
 const MATCHES_IF_EQUAL = new Map(Object.entries({ "=": true, "==": true, is: true, "!=": false, not: false }));
+
+const OTHER_VALUES = "*";
 
 const nameOf = (kind: string, { attribute }: { attribute: string }) => `${kind} on ${attribute}`;
 
@@ -58,7 +63,7 @@ export function createRuleCheck(
 ): (target: string) => string | undefined {
   const propertyOf = (id: string, attribute: string) => valuesOf(id)(attribute);
   /** Returns a function that counts the other allocations with a client's value. Nomad avoids a client without one. */
-  const counter = (attribute: string, countsAllGroups = false) => {
+  const counter = (attribute: string, countsAllGroups: boolean) => {
     const counts = new Map<string | undefined, number>([[undefined, Infinity]]);
     const countAt = (id: string) => counts.get(propertyOf(id, attribute)) ?? 0;
     for (const other of live)
@@ -70,10 +75,10 @@ export function createRuleCheck(
     const countAt = counter(one.attribute, one.countsAllGroups);
     return { name: nameOf("distinct_property", one), isAgainst: (id: string) => countAt(id) >= one.limit };
   });
-  const spreads = ownSpreadsOf(group).map((one) => {
-    const countAt = counter(one.attribute);
-    const surplusAt = (id: string) => countAt(id) - group.count * wantedShare(one, propertyOf(id, one.attribute));
-    return { name: nameOf("spread", one), isAgainst: (id: string) => surplusAt(id) > surplusAt(allocation.clientId) };
+  const usedIds = live.filter((one) => one.group === allocation.group).map(({ clientId }) => clientId);
+  const spreads = appliedSpreadsOf(group).map((one) => {
+    const changeOf = skewChange(one, group.count, usedIds, valuesOf);
+    return { name: nameOf("spread", one), isAgainst: (id: string) => changeOf(allocation.clientId, id) > 0 };
   });
   const scoreAt = (id: string, blocks: MovableGroup["affinities"]) =>
     blocks
@@ -93,8 +98,37 @@ export function createRuleCheck(
   return (target) => rules.find(({ isAgainst }) => isAgainst(target))?.name;
 }
 
-/** As in Nomad, each value without a target gets the share that the targets leave over. */
-function wantedShare({ percentByValue }: MovableGroup["spreads"][number], value = ""): number {
+/** Returns one of the job's own spreads for each attribute. In Nomad, the targets of the job beat those of the group. */
+export function appliedSpreadsOf(group: MovableGroup): Spread[] {
+  return ownSpreadsOf(group).filter(
+    (one, i, all) => all.findIndex(({ attribute }) => attribute === one.attribute) === i,
+  );
+}
+
+/**
+ * Returns a function that says how a move changes the sum of the squared distances from the spread's targets. That sum
+ * falls only if the two values are over one allocation apart, so no later move can undo it.
+ */
+export function skewChange(
+  { attribute, percentByValue }: Spread,
+  count: number,
+  usedIds: readonly string[],
+  valuesOf: JobLayout["valuesOf"],
+): (fromId: string, toId: string) => number {
   const leftOver = [...percentByValue.values()].reduce((rest, percent) => rest - percent, 100);
-  return (percentByValue.get(value) ?? percentByValue.get("*") ?? leftOver) / 100;
+  // Nomad counts all values without a target as one, which gets the share that the targets leave over.
+  const targetOf = (id: string) => {
+    const value = valuesOf(id)(attribute);
+    return value === undefined || percentByValue.size === 0 || percentByValue.has(value) ? value : OTHER_VALUES;
+  };
+  const used = groupByKey(usedIds, targetOf);
+  // The surplus is in hundredths of an allocation, which keeps it a whole number.
+  const surplusOf = (target: string) =>
+    100 * (used.get(target)?.length ?? 0) - count * (percentByValue.get(target) ?? leftOver);
+  return (fromId, toId) => {
+    const [from, to] = [targetOf(fromId), targetOf(toId)];
+    // Nomad avoids a client without the attribute, but would often choose it again once the others are even.
+    if (from === to || from === undefined) return 0;
+    return to === undefined ? Infinity : surplusOf(to) - surplusOf(from) + 100;
+  };
 }

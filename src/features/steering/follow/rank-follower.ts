@@ -1,4 +1,4 @@
-/** Finds the next allocation to move to a node with a better rank or to the far side, among the jobs with ibrl_follow_ranks. */
+/** Finds the next allocation to move, among the jobs that follow the ranks or are rebalanced. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
@@ -11,31 +11,44 @@ import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
 import { MoveLimit } from "../moves/move-limit.js";
-import { type AllocationMove, type DryRunRecord, type FollowAttempt, seeksBetterRank } from "../ledger.js";
-import type { RankedClient, RankScope } from "../ranks/rank.js";
+import {
+  type AllocationMove,
+  type DryRunRecord,
+  type FollowAttempt,
+  type Following,
+  isRebalancing,
+  type Rebalancing,
+  seeksBetterRank,
+} from "../ledger.js";
+import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
 import { lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type FollowedJob } from "./candidates.js";
+import { ClientHealth } from "./client-health.js";
 import {
   countReachable,
   followingAllocations,
   isSingle,
   mayHaveBetterClient,
   minHealthyOthers,
+  NO_POLICY,
   type RankedAllocation,
+  type Reach,
   reachableClients,
 } from "./follow-rules.js";
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
-import { FarClients } from "./far-clients.js";
 import { FollowingJobs } from "./following-jobs.js";
 import { JobClients } from "./job-clients.js";
+import { reasonToRest, reviewRebalancing, withMove } from "./rebalance/misses.js";
+import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { Room } from "./room.js";
 import {
-  awaitFarTargets,
-  type FollowDelays,
   hasTurn,
   type PastMoves,
+  provenAt,
   reasonToAwaitClients,
+  reasonToAwaitFarSide,
+  reasonToAwaitHeldClients,
   reasonToAwaitRanks,
   reasonToAwaitReplacements,
   reasonToAwaitRest,
@@ -45,7 +58,8 @@ import {
 } from "./timing-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
-export interface RankFollowerDeps extends WaitsDeps, Omit<StopGuardDeps, "nomad" | "clock"> {
+export interface RankFollowerDeps
+  extends WaitsDeps, Omit<RebalancerDeps, "clock">, Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
@@ -54,18 +68,19 @@ export interface RankFollowerDeps extends WaitsDeps, Omit<StopGuardDeps, "nomad"
   valuesOf: FollowedJob["valuesOf"];
   /** Returns true while the rate limit delays changes of rank. */
   areWritesBehind: () => boolean;
-  delays: FollowDelays;
   logger: Pick<Logger, "warn">;
 }
 
-/** Holds what one search knows about the cluster. The search updates `attempts` and `dryRuns`. */
+/** Holds what one search knows about the cluster. The search updates `attempts`, `rebalancing` and `dryRuns`. */
 interface Search {
+  datacenter: string;
   clients: readonly RankedClient[];
   avoided: ReadonlySet<string>;
   /** The clients that are not avoided. */
   usable: readonly RankedClient[];
   moves: PastMoves;
   attempts: readonly FollowAttempt[];
+  rebalancing: readonly Rebalancing[];
   dryRuns: readonly DryRunRecord[];
   signal: AbortSignal;
 }
@@ -84,13 +99,15 @@ interface AllowedStop extends SafeStop {
 
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
+const MAX_REBALANCED_GROUPS = 300;
 const MAX_STAYS = 200;
 
 export class RankFollower implements MoveSearch {
   readonly limit = new MoveLimit();
   readonly #turns: JobTurns;
   readonly #waits: Waits;
-  readonly #farClients: FarClients;
+  readonly #health: ClientHealth;
+  readonly #rebalancer: Rebalancer;
   readonly #room: Room;
   readonly #jobClients = new JobClients();
   readonly #jobs: FollowingJobs;
@@ -101,8 +118,9 @@ export class RankFollower implements MoveSearch {
       onRefusal: (name, error) => this.#noteFailure(name, failedCall(name, error)),
     });
     this.#jobs = new FollowingJobs(deps);
-    this.#waits = new Waits(deps);
-    this.#farClients = new FarClients(deps.clock);
+    this.#waits = new Waits({ targetOf: (policy) => this.#targetOf(policy), clock: deps.clock });
+    this.#health = new ClientHealth(deps.clock);
+    this.#rebalancer = new Rebalancer(deps, this.#health, this.#waits);
     this.#room = new Room(deps);
   }
 
@@ -128,35 +146,54 @@ export class RankFollower implements MoveSearch {
     return this.#jobs;
   }
 
-  async findNextMove({ ledger, signal }: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+  async findNextMove(round: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+    const { ledger, datacenter, conditions, signal } = round;
     const { following: stored, ...moves } = ledger;
-    const clients = this.deps.ranks();
-    if (clients === undefined) {
+    const ranked = this.deps.ranks();
+    this.#waits.resumeKnown({ hasRanks: ranked !== undefined });
+    const jobs = await this.#jobs.list(signal);
+    if (ranked === undefined && this.#jobs.rebalanced.size === 0) {
       this.pauseWaits();
       return {};
     }
-    this.#waits.resumeKnown();
-    const usable = clients.filter(({ id }) => !avoided.has(id));
-    this.#farClients.observe(clients, avoided);
-    const jobs = await this.#jobs.list(signal);
+    const clients = ranked ?? (await this.#rebalancer.unrankedClients(datacenter, signal));
     this.#waits.retain(jobs);
+    this.#health.observe(clients, conditions.nodes.values());
     const { replacing = [] } = moves;
     this.limit.update(this.#jobs.movingCount, replacing, this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
-    const attempts = (stored?.attempts ?? []).filter((attempt) => keys.has(jobKey(attempt)));
-    const dryRuns = (stored?.dryRuns ?? []).map((one) => (keys.has(jobKey(one)) ? one : { ...one, waiting: [] }));
-    const search: Search = { clients, avoided, usable, moves, attempts, dryRuns, signal };
+    const isListed = (name: JobName) => keys.has(jobKey(name));
+    const search: Search = {
+      datacenter,
+      clients,
+      avoided,
+      usable: clients.filter(({ id }) => !avoided.has(id)),
+      moves,
+      attempts: (stored?.attempts ?? []).filter(isListed),
+      rebalancing: (stored?.rebalancing ?? []).filter(isListed),
+      dryRuns: (stored?.dryRuns ?? []).map((one) => (isListed(one) ? one : { ...one, waiting: [] })),
+      signal,
+    };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
-      hasTurn: (name) => hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
+      hasTurn: (name) =>
+        (ranked !== undefined || this.#jobs.rebalanced.has(jobKey(name))) &&
+        hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
     // All moves have ended. Their success does not predict that of the next failover's moves, so the limit starts again.
     if (step === undefined && replacing.length === 0) this.limit.reset();
+    const following = this.#followingAfter(search);
+    if (step !== undefined) return { ...step, following };
+    return stored === undefined && following.stays.length === 0 ? {} : { following };
+  }
+
+  #followingAfter({ attempts, rebalancing, dryRuns }: Search): Following {
     const nowMs = this.deps.clock.nowMs();
     // Well-placed allocations stay for ever, so they go last, and cannot push other reasons out of the limited list.
+    const weightOf = ({ goal, reason }: Stay) => (isWellPlaced(reason) ? 2 : Number(isRebalancing(goal)));
     const stays = this.stays()
-      .sort((a, b) => Number(isWellPlaced(a.reason)) - Number(isWellPlaced(b.reason)))
+      .sort((a, b) => weightOf(a) - weightOf(b))
       .concat(this.#staysOf({ isDryRun: true }))
       .slice(0, MAX_STAYS)
       .map(({ allocationId, goal, reason }) => ({
@@ -165,21 +202,26 @@ export class RankFollower implements MoveSearch {
         code: reason.code,
         reason: stayText(reason, nowMs),
       }));
-    const following = {
-      attempts: search.attempts.slice(-MAX_ATTEMPTS),
+    const byMisses = rebalancing.toSorted((a, b) => a.missesAtMs.length - b.missesAtMs.length);
+    return {
+      attempts: attempts.slice(-MAX_ATTEMPTS),
       stays,
-      ...(search.dryRuns.length > 0 && { dryRuns: [...search.dryRuns] }),
+      ...(dryRuns.length > 0 && { dryRuns: [...dryRuns] }),
+      ...(rebalancing.length > 0 && { rebalancing: byMisses.slice(-MAX_REBALANCED_GROUPS) }),
     };
-    if (step !== undefined) return { ...step, following };
-    return stored === undefined && stays.length === 0 ? {} : { following };
   }
 
-  #staysOf({ isDryRun }: { isDryRun: boolean }): Stay[] {
-    return this.#jobs.names.flatMap((name) => {
-      const waits = this.#waits.of(name).filter(({ candidate }) => candidate.group.isDryRun === isDryRun);
-      const ids = new Set(waits.map(({ candidate }) => candidate.allocation.id));
-      return this.#waits.stays(name).filter(({ allocationId }) => ids.has(allocationId));
-    });
+  #staysOf(mode: { isDryRun: boolean }): Stay[] {
+    return this.#jobs.names.flatMap((name) => this.#waits.stays(name, mode));
+  }
+
+  #targetOf(policy: string) {
+    return policy === NO_POLICY ? { id: undefined, isFollowedQuickly: false } : this.deps.targetOf(policy);
+  }
+
+  #scopeOf(policy: string): Reach {
+    const scope = policy === NO_POLICY ? { ...WITHIN_EACH_POOL, isAcrossPools: true } : this.deps.scopeOf(policy);
+    return { ...scope, crossesUnasked: this.#targetOf(policy)?.isNear === true };
   }
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
@@ -189,10 +231,11 @@ export class RankFollower implements MoveSearch {
       if (!seeksBetterRank(candidate.goal)) return false;
       const rankNow = search.clients.find(({ id }) => id === candidate.client.id)?.ranks.get(candidate.policy);
       const isLive = check.live.some(({ id }) => id === candidate.allocation.id);
-      return isLive && mayHaveBetterClient(candidate, rankNow, check.job, usable, this.deps.scopeOf(candidate.policy));
+      return isLive && mayHaveBetterClient(candidate, rankNow, check.job, usable, this.#scopeOf(candidate.policy));
     });
-    const waits = this.#waits.update(name, candidatesOf(check, usable), undecided);
-    const waiting = this.#waits.of(name).map(({ candidate }) => candidate);
+    const candidates = await this.#rebalancer.narrow(candidatesOf(check, usable), check);
+    const waits = this.#waits.update(name, candidates, undecided);
+    const waiting = this.#waits.of(name).flatMap(({ candidate }) => (candidate.isDryRun ? candidate : []));
     search.dryRuns = search.dryRuns.map((one) =>
       jobKey(one) === jobKey(name) ? reviewRecord(one, check, waiting) : one,
     );
@@ -203,9 +246,9 @@ export class RankFollower implements MoveSearch {
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
       const move = this.#moveOf(candidate, verdict, check);
-      if (!candidate.group.followsRanks) {
+      if (candidate.isDryRun) {
         const ofGroup = waiting.filter(({ allocation }) => allocation.group === move.group);
-        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, this.deps.targetOf(candidate.policy)?.id);
+        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, check.targetOf(candidate.policy)?.id);
         wait.reason = { code: "dry-run", atMs: move.atMs };
         continue;
       }
@@ -219,7 +262,7 @@ export class RankFollower implements MoveSearch {
 
   /** Reads the job, and updates its attempts in the search. */
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
-    const { nomad, scopeOf, targetOf, valuesOf, clock } = this.deps;
+    const { nomad, valuesOf, clock } = this.deps;
     const { clients, avoided, signal } = search;
     const all = await nomad.allocations(name, { signal });
     const live = all.filter(({ isLive }) => isLive);
@@ -228,10 +271,23 @@ export class RankFollower implements MoveSearch {
       name,
       live.map(({ clientId }) => clientId),
     );
-    const allRanked = followingAllocations(job, live, clients, avoided);
-    const followed = { job, all, live, allRanked, clients, scopeOf, targetOf, valuesOf, nowMs: clock.nowMs() };
-    const isOwn = (attempt: FollowAttempt) => jobKey(attempt) === jobKey(name);
+    const followed: FollowedJob = {
+      job,
+      all,
+      live,
+      allRanked: followingAllocations(job, live, clients, avoided),
+      clients,
+      avoided,
+      scopeOf: (policy) => this.#scopeOf(policy),
+      targetOf: (policy) => this.#targetOf(policy),
+      valuesOf,
+      nowMs: clock.nowMs(),
+    };
+    const isOwn = (record: JobName) => jobKey(record) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
+    search.rebalancing = search.rebalancing.flatMap((one) =>
+      isOwn(one) ? (reviewRebalancing(one, followed) ?? []) : one,
+    );
     return {
       ...followed,
       attempts: search.attempts.filter(isOwn),
@@ -243,55 +299,75 @@ export class RankFollower implements MoveSearch {
   /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */
   async #judge(wait: Wait, check: JobCheck, search: Search): Promise<Verdict<AllowedStop>> {
     const { candidate } = wait;
-    const allowed = candidate.choice;
-    if (allowed.stay !== undefined) return allowed;
-    const held =
+    const { choice, goal } = candidate;
+    if (choice.stay !== undefined) return choice;
+    const held = new Set(
+      check.clients.flatMap((client) => (client.held && candidate.policy !== NO_POLICY ? client.id : [])),
+    );
+    const wanted = choice.targets.filter((id) => !held.has(id));
+    const hold =
       reasonNotToRecord(candidate, check.job, search.dryRuns) ??
-      this.#reasonToHold(candidate, allowed.targets, check, search);
-    if (held !== undefined) return { stay: held };
-    const due = this.#dueTargets(wait, allowed.targets, check);
-    if (due.stay !== undefined) return due;
-    const { targets } = due;
-    const stay =
+      (await this.#reasonToHold(candidate, wanted, check, search)) ??
+      (await this.#reasonToWait(wait, wanted, check)) ??
       reasonToAwaitRanks(candidate, this.deps.areWritesBehind()) ??
-      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs) ??
-      (await this.#reasonForNoRoom(candidate, targets, check, search));
-    if (stay !== undefined) return { stay };
+      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs);
+    if (hold !== undefined) return { stay: hold };
+    const targets = wanted.filter((id) => goal !== "far" || this.#isProven(id, candidate.policy));
+    const noRoom = await this.#reasonForNoRoom(candidate, targets, check, search);
+    if (noRoom !== undefined) {
+      // A far client that has not proven itself yet might have room.
+      const unproven = wanted.filter((id) => !targets.includes(id));
+      return { stay: (unproven.length > 0 ? await this.#reasonToWait(wait, unproven, check) : undefined) ?? noRoom };
+    }
+    const drain = isRebalancing(goal)
+      ? await this.#rebalancer.reasonInNewDrain(candidate, check, search.datacenter, search.signal)
+      : undefined;
+    if (drain !== undefined) return { stay: drain };
     const safe = await check.guard.judge(proposedStop(candidate, search.avoided), search.signal);
     return safe.stay === undefined ? { targets, ...safe } : safe;
   }
 
   /** Returns a reason to stay that applies regardless of how long the allocation has waited. */
-  #reasonToHold(
+  async #reasonToHold(
     candidate: Candidate,
     targets: readonly string[],
     check: JobCheck,
-    { clients, avoided }: Search,
-  ): StayReason | undefined {
-    const { delays, targetOf, pause } = this.deps;
-    const { job, live } = check;
+    search: Search,
+  ): Promise<StayReason | undefined> {
+    const { delays, pause } = this.deps;
+    const { job, all, live, clients, avoided, guard } = check;
     if (pause.isPaused) return { code: "paused" };
+    const stay = reasonToStay(proposedStop(candidate, avoided), job, live);
+    if (stay?.code === "old-version")
+      return (await guard.reasonInUpdate(candidate.allocation.group, all, search.signal)) ?? stay;
+    const reachable = reachableClients(candidate, job, clients);
     return (
-      reasonToStay(proposedStop(candidate, avoided), job, live) ??
-      reasonNotToRepeat(candidate, targets, check, usualWaitMs(candidate, delays)) ??
-      reasonToAwaitRest(candidate, targetOf(candidate.policy), delays) ??
-      (seeksBetterRank(candidate.goal)
-        ? undefined
-        : reasonToAwaitClients(candidate, reachableClients(candidate, job, clients), avoided))
+      stay ??
+      (targets.length === 0 ? { code: "clients-held" } : reasonToAwaitHeldClients(candidate, reachable)) ??
+      (isRebalancing(candidate.goal)
+        ? reasonToRest(rebalancingOf(candidate, check, search), check.nowMs)
+        : reasonNotToRepeat(candidate, targets, check, usualWaitMs(candidate, delays))) ??
+      reasonToAwaitRest(candidate, check.targetOf(candidate.policy), delays) ??
+      reasonToAwaitClients(candidate, reachable, avoided)
     );
   }
 
-  /** Returns the targets for which the wait is over. */
-  #dueTargets(wait: Wait, targets: string[], { job }: JobCheck): Verdict<{ targets: string[] }> {
-    const { delays, targetOf, clock } = this.deps;
+  async #reasonToWait(wait: Wait, targets: readonly string[], check: JobCheck): Promise<StayReason | undefined> {
+    const { delays, clock } = this.deps;
     const { group, policy, goal } = wait.candidate;
-    if (!seeksBetterRank(goal)) {
-      const waits = this.#waits.of(job).filter(({ candidate }) => candidate.goal === goal && candidate.group === group);
-      const healthy = new Map(targets.map((id) => [id, this.#farClients.healthOf(id, policy)]));
-      return awaitFarTargets(waits, healthy, delays, clock.monoMs());
-    }
-    const stay = reasonToWait(wait, waitMs(wait.candidate, targetOf(policy), delays), clock.monoMs());
-    return stay === undefined ? { targets } : { stay };
+    if (isRebalancing(goal)) return this.#rebalancer.reasonToWait(wait.candidate, targets, check);
+    if (seeksBetterRank(goal))
+      return reasonToWait(wait, waitMs(wait.candidate, check.targetOf(policy), delays), clock.monoMs());
+    const waits = this.#waits
+      .of(check.job)
+      .filter(({ candidate }) => candidate.goal === goal && candidate.group === group);
+    const health = targets.map((id) => this.#health.healthOf(id, policy));
+    return reasonToAwaitFarSide(waits, health, delays, clock.monoMs());
+  }
+
+  #isProven(clientId: string, policy: string): boolean {
+    const { delays, clock } = this.deps;
+    return provenAt(this.#health.healthOf(clientId, policy), delays).sinceMonoMs <= clock.monoMs();
   }
 
   async #reasonForNoRoom(
@@ -302,19 +378,26 @@ export class RankFollower implements MoveSearch {
   ): Promise<StayReason | undefined> {
     const key = JSON.stringify([candidate.allocation.group, candidate.goal, targets]);
     if (!plans.has(key)) {
-      const reachable = countReachable(candidate, job, clients, this.deps.scopeOf(candidate.policy));
-      plans.set(key, await this.#room.reasonToStay({ job, candidate, targets, reachable }, signal));
+      const reachable = countReachable(candidate, job, clients, this.#scopeOf(candidate.policy));
+      const ids = new Set(targets);
+      const question = { job, candidate, targets: clients.filter(({ id }) => ids.has(id)), reachable };
+      plans.set(key, await this.#room.reasonToStay(question, signal));
     }
     return plans.get(key);
   }
 
   #recordAttempt(candidate: Candidate, { targets: [target = ""] }: AllowedStop, check: JobCheck, search: Search): void {
+    if (isRebalancing(candidate.goal)) {
+      const record = rebalancingOf(candidate, check, search);
+      search.rebalancing = [...search.rebalancing.filter((one) => one !== record), withMove(candidate, check, record)];
+      return;
+    }
     const last = lastAttempt(candidate, check.attempts);
     search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(candidate, target, check, last)];
   }
 
   #moveOf(candidate: Candidate, { served }: AllowedStop, check: JobCheck): AllocationMove {
-    const { allocation, client, policy, rank, goal } = candidate;
+    const { allocation, client, goal } = candidate;
     return {
       kind: "rank",
       node: client.node ?? client.id,
@@ -326,10 +409,7 @@ export class RankFollower implements MoveSearch {
       isStopped: false,
       ...(served && { served }),
       goal,
-      rankReason:
-        goal === "far"
-          ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
-          : `Its node had rank ${rank} by policy ${policy}.`,
+      rankReason: reasonToMove(candidate),
       ...(isSingle(candidate) && { isSingle: true }),
       ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),
     };
@@ -345,6 +425,18 @@ export class RankFollower implements MoveSearch {
       );
     for (const one of waiting) one.reason = reason;
   }
+}
+
+function rebalancingOf({ allocation }: Candidate, { job }: JobCheck, search: Search): Rebalancing | undefined {
+  return search.rebalancing.find((one) => jobKey(one) === jobKey(job) && one.group === allocation.group);
+}
+
+function reasonToMove({ goal, policy, rank }: Candidate): string {
+  if (goal === "spread") return "Its group was not spread out as the job's spread blocks ask.";
+  if (goal === "crowding") return "Its client ran at least half of the group, while an equally good one ran none.";
+  return goal === "far"
+    ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
+    : `Its node had rank ${rank} by policy ${policy}.`;
 }
 
 function proposedStop(

@@ -6,9 +6,12 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
+import { type Goal, isRebalancing } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
+import type { RankedClient } from "../ranks/rank.js";
 import type { Candidate } from "./candidates.js";
+import { nameOf } from "./follow-rules.js";
 
 export interface RoomDeps {
   nomad: Pick<NomadSteering, "planAllocations">;
@@ -18,8 +21,7 @@ export interface RoomDeps {
 export interface RoomQuestion {
   job: MovableJob;
   candidate: Candidate;
-  /** The IDs of the better clients, or of the far ones. */
-  targets: readonly string[];
+  targets: readonly RankedClient[];
   /** The job's pool and datacenters have this many clients that take work. */
   reachable: number;
 }
@@ -35,6 +37,11 @@ export function betterNodesNeeded(reachable: number): number {
   return Math.ceil(Math.log(1 - MIN_HIT_PROBABILITY) / Math.log(1 - NOMAD_SAMPLE_SIZE / reachable));
 }
 
+function noRoomCode(goal: Goal) {
+  if (isRebalancing(goal)) return "no-room-to-rebalance";
+  return goal === "far" ? "no-room-on-far-nodes" : "no-room-on-better-nodes";
+}
+
 export class Room {
   readonly #samplingByGroup = new Map<string, { isSampled: boolean; atMonoMs: number }>();
 
@@ -46,12 +53,17 @@ export class Room {
     const plan = (count: number) =>
       this.deps.nomad.planAllocations(
         job,
-        { group: candidate.allocation.group, count, clientIds: targets },
+        { group: candidate.allocation.group, count, clientIds: targets.map(({ id }) => id) },
         { signal },
       );
     const obstacles = await plan(1);
     if (obstacles.length > 0)
-      return { code: candidate.goal === "far" ? "no-room-on-far-nodes" : "no-room-on-better-nodes", obstacles };
+      return {
+        code: noRoomCode(candidate.goal),
+        nodes: targets.map(nameOf).sort(),
+        needs: candidate.group.needs,
+        obstacles,
+      };
     const needed = candidate.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
     const hasEnough = needed === 1 || (needed <= targets.length && (await plan(needed)).length === 0);
     if (hasEnough || !(await this.#isSampled(question, signal))) return undefined;

@@ -1,12 +1,14 @@
 /** Says when it is an allocation's turn to move. It does no I/O. */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import type { AllocationMove, Ledger } from "../ledger.js";
+import { type AllocationMove, isRebalancing, type Ledger, seeksBetterRank } from "../ledger.js";
 import { isOverdue } from "../moves/move-progress.js";
-import type { StayReason, Verdict } from "../moves/stay-reason.js";
-import type { RankedClient } from "../ranks/rank.js";
+import type { StayReason } from "../moves/stay-reason.js";
+import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { FarHealth } from "./far-clients.js";
-import { isSingle, type RankedAllocation } from "./follow-rules.js";
+import type { Candidate } from "./candidates.js";
+import type { Health } from "./client-health.js";
+import { isSingle, nameOf, NO_POLICY, type RankedAllocation } from "./follow-rules.js";
+import { hasSideSpread } from "./sides.js";
 import type { Since, Wait } from "./waits.js";
 
 /** An allocation moves after a better node has existed for this long. */
@@ -27,8 +29,12 @@ const MAX_WAIT_ON_FAULTY_NODE_MS = 60_000;
 const PAUSE_AFTER_FAILURE_MS = 300_000;
 /** A DNS name has pointed to its new zone for this long when the leader accepts the failover. */
 const DNS_SETTLED_FOR_MS = 30_000;
-/** Each recent fault after the first doubles the time for which a far client must be healthy, up to this limit. */
+/** Each recent fault after the first doubles the time for which a client must be healthy, up to this limit. */
 const MAX_PROOF_MS = 3_600_000;
+/** Rebalancing leaves this many of the overlapping moves to a fault or a failover. */
+const RESERVED_MOVES = 2;
+/** Up to this share of the clients that Nomad prefers can show outdated values. */
+const MAX_STALE_SHARE = 0.1;
 
 export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: FollowDelays): number {
   return isOnFaultyNode ? Math.min(usualMs, MAX_WAIT_ON_FAULTY_NODE_MS) : usualMs;
@@ -46,25 +52,56 @@ export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayRea
   return { code: "waiting", untilMs: wait.sinceMs + forMs };
 }
 
+/** Returns the time at which a client will have been healthy for long enough. */
+export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: FollowDelays): Since {
+  const proofMs = Math.max(usualMs, Math.min(usualMs * 2 ** (faults - 1), MAX_PROOF_MS));
+  return { sinceMonoMs: sinceMonoMs + proofMs, sinceMs: sinceMs + proofMs };
+}
+
 /**
- * Returns the far clients that have been healthy for long enough, once the group has had too many near allocations for
- * the usual delay. All `waits` of the group share one start, so that a newer allocation on the most crowded client can
- * go first.
+ * Returns a reason until the group has had too many near allocations for the usual delay, and one of the far `clients` has
+ * been healthy for long enough. All `waits` of the group share one start, so that a newer allocation on the most crowded
+ * client can go first.
  */
-export function awaitFarTargets(
+export function reasonToAwaitFarSide(
   waits: readonly Since[],
-  targets: ReadonlyMap<string, FarHealth>,
-  { usualMs }: FollowDelays,
+  clients: readonly Health[],
+  delays: FollowDelays,
   monoMs: number,
-): Verdict<{ targets: string[] }> {
-  const proofMs = ({ faults }: FarHealth) => Math.max(usualMs, Math.min(usualMs * 2 ** (faults - 1), MAX_PROOF_MS));
-  const proven = [...targets].filter(([, one]) => monoMs - one.sinceMonoMs >= proofMs(one)).map(([id]) => id);
-  if (proven.length > 0 && waits.some((one) => monoMs - one.sinceMonoMs >= usualMs)) return { targets: proven };
-  const usualEndMs = (all: readonly Since[]) => Math.min(...all.map(({ sinceMs }) => sinceMs)) + usualMs;
-  const healthy = [...targets.values()];
-  const untilMs = Math.max(usualEndMs(waits), Math.min(...healthy.map((one) => one.sinceMs + proofMs(one))));
-  const isProlonged = untilMs > Math.max(usualEndMs(waits), usualEndMs(healthy));
-  return { stay: { code: "waiting-to-spread", untilMs, isProlonged } };
+): StayReason | undefined {
+  const proofs = clients.map((one) => provenAt(one, delays));
+  const hasWaited = waits.some((one) => monoMs - one.sinceMonoMs >= delays.usualMs);
+  if (hasWaited && proofs.some((one) => one.sinceMonoMs <= monoMs)) return undefined;
+  const firstMs = (all: readonly Since[]) => Math.min(...all.map(({ sinceMs }) => sinceMs));
+  const untilMs = Math.max(firstMs(waits) + delays.usualMs, firstMs(proofs));
+  const isProlonged = untilMs > Math.max(firstMs(waits), firstMs(clients)) + delays.usualMs;
+  return { code: "waiting-to-spread", untilMs, isProlonged };
+}
+
+/** A held client keeps its old rank and side in Nomad. The move waits if those would probably attract the replacement. */
+export function reasonToAwaitHeldClients(
+  { group, policy, goal, isOnFaultyNode }: Candidate,
+  reachable: readonly RankedClient[],
+): StayReason | undefined {
+  if (isOnFaultyNode || policy === NO_POLICY || !reachable.some(({ held }) => held)) return undefined;
+  // A client without a rank escapes every penalty.
+  const shownRank = ({ held, ranks }: RankedClient) =>
+    held ? (held.ranks.get(policy) ?? RANK.best) : (ranks.get(policy) ?? RANK.noData);
+  const bestRank = Math.min(...reachable.map(shownRank));
+  const isBySide = hasSideSpread(group);
+  const preferred = reachable.filter((one) => {
+    const side = one.sides?.get(policy);
+    if (!isBySide) return shownRank(one) === bestRank;
+    return goal === "near" || goal === "far" ? side === goal : side !== undefined;
+  });
+  const stale = preferred.filter(({ held, ranks, sides, confirmedSides }) => {
+    if (held === undefined) return false;
+    return isBySide
+      ? confirmedSides?.get(policy) !== sides?.get(policy)
+      : (ranks.get(policy) ?? RANK.noData) > bestRank;
+  });
+  const hasFaulty = stale.some(({ ranks }) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor);
+  return hasFaulty || stale.length > preferred.length * MAX_STALE_SHARE ? { code: "clients-held" } : undefined;
 }
 
 /**
@@ -72,22 +109,23 @@ export function awaitFarTargets(
  * replacement to it. A leader that never saw the client alive does not have it among the `avoided`, but cannot confirm its side.
  */
 export function reasonToAwaitClients(
-  { policy }: RankedAllocation,
+  { group, policy, goal }: Candidate,
   reachable: readonly RankedClient[],
   avoided: ReadonlySet<string>,
 ): StayReason | undefined {
+  if (seeksBetterRank(goal) || !hasSideSpread(group)) return undefined;
   const isDoubtful = ({ id, confirmedSides, borrowedPolicies }: RankedClient) =>
     avoided.has(id) || !(confirmedSides?.has(policy) || borrowedPolicies?.includes(policy));
-  const client = reachable.find((one) => one.sides?.has(policy) && isDoubtful(one));
-  return client && { code: "unresponsive-node", node: client.node ?? client.id.slice(0, 8) };
+  const client = reachable.find((one) => one.sides?.has(policy) && !one.held && isDoubtful(one));
+  return client && { code: "unresponsive-node", node: nameOf(client) };
 }
 
 /** An outdated best rank would attract the replacement. */
 export function reasonToAwaitRanks(
-  { isOnFaultyNode }: RankedAllocation,
+  { isOnFaultyNode, policy }: RankedAllocation,
   areWritesBehind: boolean,
 ): StayReason | undefined {
-  return areWritesBehind && !isOnFaultyNode ? { code: "ranks-not-written" } : undefined;
+  return areWritesBehind && !isOnFaultyNode && policy !== NO_POLICY ? { code: "ranks-not-written" } : undefined;
 }
 
 /**
@@ -107,7 +145,7 @@ export function reasonToAwaitRest(
 
 /** The cause of a failed replacement, such as an unreachable registry, can make the next replacement fail too. */
 export function reasonToAwaitReplacements(
-  ranked: RankedAllocation,
+  ranked: Candidate,
   moves: PastMoves,
   limit: number,
   nowMs: number,
@@ -119,7 +157,8 @@ export function reasonToAwaitReplacements(
   const awaited = replacing.find((move) => !isOnFaultyNode || move.isSingle === true || move.hasFailed === true);
   if (isSingle(ranked) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
-  if (replacing.length >= limit) return { code: "too-many-replacements", count: replacing.length };
+  const reserved = isRebalancing(ranked.goal) ? RESERVED_MOVES : 0;
+  if (replacing.length + reserved >= limit) return { code: "too-many-replacements", count: replacing.length };
   return pauseAfterFailure(moves, nowMs);
 }
 

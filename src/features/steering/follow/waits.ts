@@ -1,5 +1,5 @@
 /**
- * Measures for how long each allocation has had a better node, or has been among too many near ones. Only time with known
+ * Measures for how long each allocation has had a better node, or has been in an uneven group. Only time with known
  * ranks counts. It does no I/O.
  *
  *   ranks-unknown ◀──▶ counting ◀──▶ ranks-changing
@@ -16,6 +16,7 @@ import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate } from "./candidates.js";
+import { NO_POLICY } from "./follow-rules.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */
@@ -61,12 +62,17 @@ export class Waits {
     return this.#byJob.get(jobKey(name)) ?? [];
   }
 
+  all(): Wait[] {
+    return [...this.#byJob.values()].flat();
+  }
+
   /**
-   * Returns one reason for each allocation. If it waits both for a better rank and to spread out, the reason that
-   * blocks a move wins.
+   * Returns one reason for each allocation. If it waits for several goals, the most important reason that blocks a
+   * move wins.
    */
-  stays(name: JobName): Stay[] {
-    const stays = this.of(name).map(({ candidate, state, reason }): Stay => ({
+  stays(name: JobName, { isDryRun }: { isDryRun: boolean }): Stay[] {
+    const waits = this.of(name).filter(({ candidate }) => candidate.isDryRun === isDryRun);
+    const stays = waits.map(({ candidate, state, reason }): Stay => ({
       namespace: name.namespace,
       jobId: name.jobId,
       allocationId: candidate.allocation.id,
@@ -86,17 +92,19 @@ export class Waits {
   }
 
   pauseAll(): void {
-    for (const wait of this.#all()) if (wait.state.name === "counting") this.#enter(wait, "ranks-unknown");
+    for (const wait of this.all()) if (wait.state.name === "counting") this.#enter(wait, "ranks-unknown");
   }
 
   /** Resumes the waits whose ranks are known, and pauses the others. */
-  resumeKnown(): void {
+  resumeKnown({ hasRanks }: { hasRanks: boolean }): void {
     for (const [key, waits] of this.#byJob)
       this.#byJob.set(
         key,
         waits.filter((wait) => this.#pausedMs(wait) <= MAX_PAUSE_MS),
       );
-    for (const wait of this.#all()) if (wait.state.name !== "ranks-changing") this.#resumeIfKnown(wait);
+    for (const wait of this.all().filter(({ state }) => state.name !== "ranks-changing"))
+      if (hasRanks || wait.candidate.policy === NO_POLICY) this.#resumeIfKnown(wait);
+      else this.#enter(wait, "ranks-unknown");
   }
 
   /**
@@ -146,10 +154,6 @@ export class Waits {
 
   #pausedMs({ state }: Wait): number {
     return state.name === "counting" ? 0 : this.deps.clock.monoMs() - state.pausedAtMonoMs;
-  }
-
-  #all(): Wait[] {
-    return [...this.#byJob.values()].flat();
   }
 
   #isTargetUnknown({ candidate }: Wait): boolean {

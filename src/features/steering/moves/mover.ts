@@ -14,7 +14,6 @@ import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
 
 export interface MoverDeps extends EvacuatorDeps, Pick<MoveTrackerDeps, "standingOf"> {
-  /** The follower is absent without --nomad-policies. */
   follower?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;

@@ -9,6 +9,8 @@ import {
   MAY_RESTART_META_KEY,
   MIN_HEALTHY_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
+import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import { listText, someNames } from "../../../base/text/figure-text.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { formatTimeSpan, formatUtcTime } from "../../../base/text/time-text.js";
@@ -70,10 +72,12 @@ const REASONS = {
     "ranks-not-preferred": () => "The job's affinities treat this node and the better nodes alike.",
     "no-room": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
-    "no-room-on-better-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
-      `No better node has room for the allocation: ${obstacles.join(", ")}.`,
-    "no-room-on-far-nodes": ({ obstacles }: { obstacles: readonly string[] }) =>
-      `No node outside the target's zone has room for the allocation: ${obstacles.join(", ")}.`,
+    "no-room-on-better-nodes": noRoomText,
+    "no-room-on-far-nodes": noRoomText,
+    "no-room-to-rebalance": noRoomText,
+    "rebalancing-given-up": ({ moves, untilMs }: { moves: number; untilMs: number }, nowMs) =>
+      `Nomad placed ${moves} replacements where they did not even the group out. ` +
+      `The leader tries again at ${formatUtcTime(untilMs, nowMs)} UTC, or when the job's placement rules change.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
       `Fewer than ${needed} better nodes have room for the allocation. ` +
       `Nomad scores only a sample of ${sampled} nodes, which might not include a better one.`,
@@ -96,8 +100,7 @@ const REASONS = {
       "The job's spread only distinguishes nodes inside and outside the target's zone, so a move to a better rank would not help.",
     "no-far-node": ({ needsToCross }: { needsToCross: boolean }) =>
       needsToCross
-        ? "The other zones are separate Nomad datacenters, and IBRL does not move this group between datacenters. To let the group spread out again, " +
-          `add ${CROSS_DATACENTERS_META_KEY} = "true" to the job's meta.`
+        ? `The other zones are separate Nomad datacenters, and ${CROSS_DATACENTERS_META_KEY} keeps the group in its own.`
         : "The group cannot spread out, because it has no healthy node to move to outside the target's zone.",
     "own-rules": ({ rules }: { rules: readonly string[] }) =>
       `A move would go against the job's ${rules.join(" or ")}.`,
@@ -127,8 +130,24 @@ const REASONS = {
         ? " The wait is longer than usual, because the nodes outside that zone have had repeated faults."
         : ""),
     "unresponsive-node": ({ node }: { node: string }) =>
-      `The move to another zone is on hold, because Nomad could still choose ${node}, ` +
+      `The move is on hold, because Nomad could still choose ${node}, ` +
       "which is unresponsive or has outdated metadata about whether it is in the target's zone.",
+    "clients-held": () =>
+      "Nomad would choose the replacement's node by outdated ranks, which IBRL cannot correct while a job's update is stuck. " +
+      "`hypercore cluster faults` names that job.",
+    "other-moves-first": () => "Rebalancing waits for the moves off faulty nodes and toward better ranks.",
+    draining: ({ node, untilMs }: { node: string; untilMs?: number }, nowMs) =>
+      untilMs === undefined
+        ? `Rebalancing waits until the drain of ${node} has ended.`
+        : `Rebalancing waits until ${formatUtcTime(untilMs, nowMs)} UTC, because ${node} has just been drained.`,
+    "faulty-node": ({ node }: { node: string }) =>
+      `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
+      "It continues when that node has recovered or is ineligible.",
+    "waiting-to-rebalance": ({ untilMs, node }: { untilMs: number; node: string | undefined }, nowMs) =>
+      `IBRL rebalances the group after ${formatUtcTime(untilMs, nowMs)} UTC, ` +
+      (node === undefined ? "if it stays uneven." : `if ${node} stays healthy until then.`),
+    "rebalancing-missed": ({ untilMs }: { untilMs: number }, nowMs) =>
+      `The last replacement did not even the group out. The leader tries again at ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "retry-backoff": ({ backoffMs }: { backoffMs: number }) =>
       `The group's last move did not reach a better node. The leader tries again ${formatTimeSpan(backoffMs)} after that move.`,
     "target-flapping": ({ untilMs }: { untilMs: number }, nowMs) =>
@@ -216,6 +235,19 @@ function restartsOthersText(listing: { service: string; jobs: readonly string[];
     `A move would restart ${restarted}, because a template there lists the service "${listing.service}". ` +
     'Give that template change_mode = "signal" with a change_signal. To accept the restarts instead, ' +
     `add ${MAY_RESTART_META_KEY} = "true" to the meta of the job or group that has the template.`
+  );
+}
+
+/** The sentence names the nodes, because the leader has asked Nomad only about those. */
+function noRoomText(reason: { nodes: readonly string[]; needs: MovableGroup["needs"]; obstacles: readonly string[] }) {
+  const { cores, cpuMhz, memoryMb } = reason.needs;
+  const cpu = [
+    ...(cores > 0 ? [`${cores} CPU ${cores === 1 ? "core" : "cores"}`] : []),
+    ...(cpuMhz > 0 ? [`${cpuMhz} MHz of CPU`] : []),
+  ];
+  return (
+    `The allocation does not fit on ${someNames(reason.nodes)}: ${reason.obstacles.join(", ")}. ` +
+    `It needs ${listText([...cpu, `${memoryMb} MB of memory`])}.`
   );
 }
 

@@ -2,11 +2,7 @@
  * Builds the blocks with which a job prefers the nodes of a good rank, in the form of Nomad's JSON API and as HCL.
  * bench/rank-hits.ts and bench/scheduler-model.ts measure them, and README.md says why they have this form.
  */
-import {
-  CROSS_DATACENTERS_META_KEY,
-  FOLLOW_META_KEY,
-  MIN_HEALTHY_META_KEY,
-} from "../../../agents/nomad/steering/move-keys.js";
+import { FOLLOW_META_KEY, MIN_HEALTHY_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import { RANK, rankAttribute, sideAttribute } from "./rank.js";
 
 export interface Constraint {
@@ -142,8 +138,7 @@ export function followComment(count: number | undefined): string {
   const fits = (size: number) => (count ?? size) === size;
   return [
     `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true"`,
-    "to the job's meta block. If your zones are Nomad datacenters, also add",
-    `${CROSS_DATACENTERS_META_KEY} = "true" there.`,
+    "to the job's meta block.",
     ...(fits(2) ? [`A group of two also needs ${lineFor(1)}.`] : []),
     ...(fits(1) ? [`A group of one also needs ${lineFor(0)},`, "and is down during each move."] : []),
     "Use the existing meta block if there is one, because Nomad refuses a second.",

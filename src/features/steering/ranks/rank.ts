@@ -37,6 +37,9 @@ export interface RankedClient {
   datacenter: string;
   /** The client is ready and eligible, so Nomad can place work on it. */
   isSchedulable: boolean;
+  isDraining?: boolean;
+  /** The ID of the client's last drain. */
+  lastDrain?: string;
   /** Keyed by the policy's name. */
   ranks: ReadonlyMap<string, Rank>;
   /** The sides that Nomad shows, by policy. */

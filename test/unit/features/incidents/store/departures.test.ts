@@ -54,6 +54,8 @@ async function cluster() {
               modifyIndex: 1,
               createIndex: 1,
               isReady: true,
+              isDraining: false,
+              lastDrain: "",
               isEligible: true,
               datacenter: "",
               pool: "",

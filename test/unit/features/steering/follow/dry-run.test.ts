@@ -15,7 +15,13 @@ function clusterWithRanks(ranks: Rank[]) {
   model.ranks = ranks;
   model.startFollowingLeader();
   const addOnNodes = (name: string, onNodes: number[], more: object = { fields: { Meta } }) =>
-    model.addJobOnNodes(name, onNodes, { hasMeta: false, followsRanks: true, group: { Affinities }, ...more });
+    model.addJobOnNodes(name, onNodes, {
+      hasMeta: false,
+      followsRanks: true,
+      rebalance: "false",
+      group: { Affinities },
+      ...more,
+    });
   const records = async () => (await model.ledger()).following?.dryRuns ?? [];
   const recorded = async () => (await records()).map(({ allocationId }) => allocationId);
   const failOver = (id: string, newRanks: Rank[]) => {
@@ -37,7 +43,9 @@ describe("a dry run", () => {
     expect(model.calls).toEqual(["stop twin-2"]);
     const { actions, following } = await model.ledger();
     const [{ node, what, reason }] = actions as [(typeof actions)[0]];
-    expect(await records()).toMatchObject([{ node, what, reason: reason.replaceAll("twin", "dry"), isDryRun: true }]);
+    expect(await records()).toMatchObject([
+      { node, what, reason: reason.replaceAll("twin", "dry").replace(/ The replacement landed.*/, ""), isDryRun: true },
+    ]);
     expect(following?.attempts.map(({ jobId }) => jobId)).toEqual(["twin"]);
   });
 

@@ -15,7 +15,12 @@ function clusterWithRanks(ranks: Rank[]) {
   model.ranks = ranks;
   model.startFollowingLeader();
   const addOnNodes = (name: string, onNodes: number[], group: object = {}) =>
-    model.addJobOnNodes(name, onNodes, { hasMeta: false, followsRanks: true, group: { Affinities, ...group } });
+    model.addJobOnNodes(name, onNodes, {
+      hasMeta: false,
+      followsRanks: true,
+      rebalance: "false",
+      group: { Affinities, ...group },
+    });
   /** Advances the time, and makes all replacements healthy every 30 s. */
   const passMinutes = async (minutes: number) => {
     for (let step = 0; step < minutes * 2; step++) {

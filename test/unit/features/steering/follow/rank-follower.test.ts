@@ -33,6 +33,7 @@ function following({ ranks, onNodes, group = {} }: { ranks: Rank[]; onNodes: num
   const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: false,
     followsRanks: true,
+    rebalance: "false",
     group: { Affinities, ...group },
   });
   model.startFollowingLeader();
@@ -91,6 +92,25 @@ describe("RankFollower", () => {
     if (isFaulty) model.setNode(3, "bad");
     await passMinutes(6);
     expect([model.plannedOn[0], model.calls.length]).toEqual([targets, Number(isFaulty)]);
+  });
+
+  test.each<{ title: string; ranks: Rank[]; shown: [node: number, rank: Rank]; targets?: string[] }>([
+    { title: "leaves a held client", ranks: [1, 1, 3, 3], shown: [3, 4], targets: ["client-1", "client-2"] },
+    { title: "does not move to a held client", ranks: [1, 1, 3, 1], shown: [4, 3], targets: ["client-1", "client-2"] },
+    { title: "waits while a held client wrongly looks best", ranks: [1, 1, 3, 3], shown: [4, 1] },
+    { title: "waits if only a held client is better", ranks: [3, 3, 3, 1], shown: [4, 3] },
+    {
+      title: "moves if at most a tenth of the best-looking clients are held",
+      ranks: [1, 1, 3, 3, 1, 1, 1, 1, 1, 1, 1],
+      shown: [4, 1],
+      targets: [1, 2, 5, 6, 7, 8, 9, 10, 11].map((n) => `client-${n}`),
+    },
+    { title: "waits if one of those is faulty", ranks: [1, 1, 3, 6, 1, 1, 1, 1, 1, 1, 1], shown: [4, 1] },
+  ])("$title", async ({ ranks, shown, targets }) => {
+    const { model } = following({ ranks, onNodes: [1, 2, 3] });
+    model.heldRanks.set(...shown);
+    await model.passSeconds(350);
+    expect([model.plannedOn[0], await model.stayCodes()]).toEqual([targets, [targets ? "moving" : "clients-held"]]);
   });
 
   test("waits for the configured time", async () => {

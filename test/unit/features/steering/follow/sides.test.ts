@@ -43,6 +43,7 @@ function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOnNo
   const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: false,
     followsRanks: true,
+    rebalance: "false",
     replacesOnNode,
     group: { ...WITH_SPREAD, Meta: { ibrl_min_healthy: "0" }, ...group },
   });
@@ -352,13 +353,25 @@ describe("an outward move", () => {
     expect([await nodesAfterMinutes(6), model.plannedOn]).toEqual(["23456", [["client-6"]]]);
   });
 
-  test("crosses datacenters only with the job's consent, and names the key", async () => {
+  test("crosses datacenters unless the job forbids it, and names the key", async () => {
     const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2] });
+    model.target = { id: "first", isFollowedQuickly: false, isNear: true };
     for (const n of [3, 4]) model.client(n).datacenter = "dc2";
+    job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "false" } };
     expect(await nodesAfterMinutes(6)).toBe("12");
-    expect((await model.ledger()).following?.stays[0]?.reason).toContain('ibrl_cross_datacenters = "true"');
-    job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" } };
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain("ibrl_cross_datacenters keeps the group");
+    job.fields = {};
     expect(await nodesAfterMinutes(1)).toBe("23");
+  });
+
+  test("says that it waits, and not that there is no room, while a far client has not proven itself", async () => {
+    const { model, job, nodesAfterMinutes } = spreading({ onNodes: [1, 2] });
+    job.fitsOn = (id) => id === "client-4";
+    model.client(4).isEligible = false;
+    await nodesAfterMinutes(6);
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain("does not fit on node-3: memory exhausted");
+    model.client(4).isEligible = true;
+    expect([await nodesAfterMinutes(1), await model.stayCodes()]).toEqual(["12", ["waiting-to-spread"]]);
   });
 
   test("ends after three misses, also under the next leader, and leaves the tries for an inward move", async () => {

@@ -1,0 +1,114 @@
+/**
+ * Measures for how long each client has been healthy, counts its recent faults, and notices its drains. A group is evened out
+ * only onto clients that have proven themselves, because a zone that has just returned can fail again.
+ */
+import type { Clock } from "../../../runtime/clock.js";
+import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
+import type { NodeCondition } from "../round/node-conditions.js";
+import { NO_POLICY } from "./follow-rules.js";
+import type { Since } from "./waits.js";
+
+export interface Health extends Since {
+  /** The number of the client's faults in the last hours. */
+  faults: number;
+}
+
+/** Holds a client's health by one policy, which can find fault with a client whose node is good. */
+interface History {
+  since: Since | undefined;
+  /** The reason why the client is not healthy yet. Its outage during a drain is no fault. */
+  outage: "fault" | "drain" | undefined;
+  /** The time at which each fault was last seen. */
+  faultsAtMonoMs: number[];
+}
+
+interface Observed {
+  condition: NodeCondition | undefined;
+  lastDrain: string | undefined;
+  /** The time at which a drain was last seen. */
+  drained: Since | undefined;
+  byPolicy: Map<string, History>;
+}
+
+/** A client could fail and return unnoticed in a longer gap between two observations. */
+const MAX_GAP_MS = 60_000;
+const FORGET_FAULT_AFTER_MS = 6 * 3_600_000;
+const NO_HISTORY: History = { since: undefined, outage: undefined, faultsAtMonoMs: [] };
+
+export class ClientHealth {
+  #byId = new Map<string, Observed>();
+  #observedAtMs = -Infinity;
+
+  constructor(private readonly clock: Pick<Clock, "nowMs" | "monoMs">) {}
+
+  observe(clients: readonly RankedClient[], conditions: Iterable<NodeCondition>): void {
+    const now = this.#now();
+    const hasGap = now.sinceMonoMs - this.#observedAtMs > MAX_GAP_MS;
+    this.#observedAtMs = now.sinceMonoMs;
+    const conditionsById = new Map([...conditions].map((one) => [one.clientId, one]));
+    const policies = new Set([NO_POLICY, ...clients.flatMap(({ ranks }) => [...ranks.keys()])]);
+    const observe = (client: RankedClient): Observed => {
+      const last = this.#byId.get(client.id);
+      const condition = conditionsById.get(client.id);
+      // A drain can begin and end between two observations.
+      const isDrained = client.isDraining === true || (last !== undefined && last.lastDrain !== client.lastDrain);
+      const byPolicy = new Map(last?.byPolicy);
+      for (const policy of new Set([...policies, ...byPolicy.keys()])) {
+        const before = { ...(byPolicy.get(policy) ?? NO_HISTORY), ...(hasGap && { since: undefined }) };
+        const state = isDrained ? "drain" : stateOf(client, policy, condition, before);
+        byPolicy.set(policy, historyAfter(before, state, now));
+      }
+      return { condition, lastDrain: client.lastDrain, drained: isDrained ? now : last?.drained, byPolicy };
+    };
+    this.#byId = new Map(clients.map((client) => [client.id, observe(client)]));
+  }
+
+  /** A client that is not healthy counts as if it had just become so. */
+  healthOf(clientId: string, policy: string): Health {
+    const { since, faultsAtMonoMs } = this.#byId.get(clientId)?.byPolicy.get(policy) ?? NO_HISTORY;
+    return { ...(since ?? this.#now()), faults: faultsAtMonoMs.length };
+  }
+
+  /** Returns true if the client's sidecar shows that its node can take work. */
+  isSound(clientId: string): boolean {
+    return isSound(this.#byId.get(clientId)?.condition);
+  }
+
+  /** Returns true if the client's node is or might be faulty. Nothing is known against a client without a sidecar. */
+  isSuspect(clientId: string): boolean {
+    const condition = this.#byId.get(clientId)?.condition;
+    return condition !== undefined && !isSound(condition);
+  }
+
+  lastDrainOf(clientId: string): Since | undefined {
+    return this.#byId.get(clientId)?.drained;
+  }
+
+  #now(): Since {
+    return { sinceMonoMs: this.clock.monoMs(), sinceMs: this.clock.nowMs() };
+  }
+}
+
+function isSound(node: NodeCondition | undefined): boolean {
+  return node?.condition === "good" || (node?.condition === "unclear" && node.isUnjudged !== true);
+}
+
+type State = "healthy" | "unproven" | "fault" | "drain";
+
+function stateOf(client: RankedClient, policy: string, node: NodeCondition | undefined, before: History): State {
+  const rank = client.ranks.get(policy);
+  if (node?.condition === "bad" || node?.condition === "unresponsive" || (rank ?? RANK.noData) >= RANK.poor)
+    return "fault";
+  // A rank that is changing neither begins a healthy time nor ends one.
+  const isRankFine = policy === NO_POLICY || (rank === undefined ? before.since !== undefined : isGood(rank));
+  return client.isSchedulable && isSound(node) && isRankFine ? "healthy" : "unproven";
+}
+
+function historyAfter({ since, outage, faultsAtMonoMs }: History, state: State, now: Since): History {
+  const recent = faultsAtMonoMs.filter((atMs) => now.sinceMonoMs - atMs < FORGET_FAULT_AFTER_MS);
+  if (state === "healthy") return { since: since ?? now, outage: undefined, faultsAtMonoMs: recent };
+  if (state === "unproven") return { since: undefined, outage, faultsAtMonoMs: recent };
+  if (state === "drain" || outage === "drain") return { since: undefined, outage: "drain", faultsAtMonoMs: recent };
+  const earlier = outage === "fault" ? recent.slice(0, -1) : recent;
+  return { since: undefined, outage: "fault", faultsAtMonoMs: [...earlier, now.sinceMonoMs] };
+}

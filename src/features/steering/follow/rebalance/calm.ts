@@ -1,0 +1,81 @@
+/** Says whether the cluster is calm enough to rebalance a group. No uneven group is worth a risk. It does no I/O. */
+import { isRebalancing } from "../../ledger.js";
+import { classOf, type StayReason } from "../../moves/stay-reason.js";
+import { RANK, type RankedClient } from "../../ranks/rank.js";
+import type { Candidate, FollowedJob } from "../candidates.js";
+import type { ClientHealth } from "../client-health.js";
+import { clientsOfJob, nameOf, rankOf } from "../follow-rules.js";
+import { isGuarded } from "../sides.js";
+import { type FollowDelays, provenAt } from "../timing-rules.js";
+import type { Since, Wait } from "../waits.js";
+
+export interface Surroundings {
+  followed: FollowedJob;
+  /** The IDs of the clients that the group's constraints rule out. */
+  excluded: ReadonlySet<string>;
+  health: ClientHealth;
+  delays: FollowDelays;
+  monoMs: number;
+}
+
+/** With these reasons, an allocation lacks only its turn. */
+const AWAITS_TURN = new Set<StayReason["code"]>(["queued", "too-many-replacements", "other-replacement"]);
+
+/** Returns a reason if a more important move of the group is still to come, or one of any job waits for its turn. */
+export function reasonToGiveWay({ group, isDryRun }: Candidate, allWaits: readonly Wait[]): StayReason | undefined {
+  const goesFirst = ({ candidate, reason: { code } }: Wait) =>
+    !isRebalancing(candidate.goal) &&
+    candidate.choice.stay === undefined &&
+    candidate.isDryRun === isDryRun &&
+    (candidate.group === group ? classOf(code) === "transient" : AWAITS_TURN.has(code));
+  return allWaits.some(goesFirst) ? { code: "other-moves-first" } : undefined;
+}
+
+/** Returns a reason if the group's ranks are in doubt, or a client that it may use is being drained or is faulty. */
+export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): StayReason | undefined {
+  const { allocation, group, policy } = candidate;
+  const { followed, excluded, health, delays, monoMs } = around;
+  if (followed.targetOf(policy) === undefined) return { code: "ranks-unknown" };
+  const usedIds = new Set(followed.live.filter((one) => one.group === allocation.group).map((one) => one.clientId));
+  if (followed.clients.some((client) => usedIds.has(client.id) && rankOf(client, policy) === undefined))
+    return { code: "ranks-changing" };
+
+  const clients = clientsOfJob(candidate, followed.job, followed.clients).filter(({ id }) => !excluded.has(id));
+  const draining = clients.find(({ isDraining }) => isDraining);
+  if (draining !== undefined) return { code: "draining", node: nameOf(draining) };
+  const drains = clients.flatMap((client) => {
+    const seen = health.lastDrainOf(client.id);
+    return seen !== undefined && monoMs - seen.sinceMonoMs < delays.usualMs ? { client, seen } : [];
+  });
+  const [drain] = drains.sort((a, b) => b.seen.sinceMonoMs - a.seen.sinceMonoMs);
+  if (drain !== undefined)
+    return { code: "draining", node: nameOf(drain.client), untilMs: drain.seen.sinceMs + delays.usualMs };
+
+  // The guard knows only the rank that Nomad shows, and a spread of the job's own outweighs it.
+  const isPoor = ({ ranks }: Pick<RankedClient, "ranks">) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor;
+  const isRisk = (client: RankedClient) =>
+    (health.isSuspect(client.id) || isPoor(client)) && !(isGuarded(group) && isPoor(client.held ?? client));
+  const faulty = clients.find((client) => client.isSchedulable && isRisk(client));
+  return faulty && { code: "faulty-node", node: nameOf(faulty) };
+}
+
+/**
+ * Returns a reason until the group has been uneven for the usual delay, and all `targets` have proven themselves. One
+ * proven target is not enough, because Nomad prefers the emptiest zone, which is often the one that has just returned.
+ */
+export function reasonToAwaitTargets(
+  { policy }: Candidate,
+  targets: readonly string[],
+  waits: readonly Since[],
+  { followed, health, delays, monoMs }: Surroundings,
+): StayReason | undefined {
+  const ofGroup = waits.map((wait) => ({ ...provenAt({ ...wait, faults: 0 }, delays), id: undefined }));
+  const ends = [
+    ...ofGroup.sort((a, b) => a.sinceMonoMs - b.sinceMonoMs).slice(0, 1),
+    ...targets.map((id) => ({ ...provenAt(health.healthOf(id, policy), delays), id })),
+  ];
+  const [last] = ends.sort((a, b) => b.sinceMonoMs - a.sinceMonoMs);
+  if (last === undefined || last.sinceMonoMs <= monoMs) return undefined;
+  const client = followed.clients.find(({ id }) => id === last.id);
+  return { code: "waiting-to-rebalance", untilMs: last.sinceMs, node: client && nameOf(client) };
+}

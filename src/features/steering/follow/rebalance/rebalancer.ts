@@ -1,0 +1,87 @@
+/** Applies the rules that hold only for the goals `spread` and `crowding`. Calls reject with NomadError. */
+import type { Clock } from "../../../../runtime/clock.js";
+import { isRebalancing } from "../../ledger.js";
+import type { StayReason } from "../../moves/stay-reason.js";
+import type { RankedClient } from "../../ranks/rank.js";
+import type { Candidate, FollowedJob } from "../candidates.js";
+import type { ClientHealth } from "../client-health.js";
+import type { FollowDelays } from "../timing-rules.js";
+import type { Waits } from "../waits.js";
+import { reasonToAwaitCalm, reasonToAwaitTargets, reasonToGiveWay, type Surroundings } from "./calm.js";
+import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js";
+
+export interface RebalancerDeps extends ExcludedClientsDeps {
+  /** Reads the clients afresh. Their ranks are those in Nomad, which no round has confirmed. */
+  readClients: (datacenter: string, signal: AbortSignal) => Promise<readonly RankedClient[]>;
+  delays: FollowDelays;
+  clock: Pick<Clock, "monoMs">;
+}
+
+/** The ranks' rounds read the clients as often. */
+const CLIENTS_TTL_MS = 10_000;
+
+export class Rebalancer {
+  readonly #excluded: ExcludedClients;
+  #unranked: { clients: readonly RankedClient[]; atMonoMs: number } | undefined;
+
+  constructor(
+    private readonly deps: RebalancerDeps,
+    private readonly health: ClientHealth,
+    private readonly waits: Waits,
+  ) {
+    this.#excluded = new ExcludedClients(deps);
+  }
+
+  /** Returns the clients without ranks, for a leader that has none. */
+  async unrankedClients(datacenter: string, signal: AbortSignal): Promise<readonly RankedClient[]> {
+    const { readClients, clock } = this.deps;
+    if (this.#unranked === undefined || clock.monoMs() - this.#unranked.atMonoMs >= CLIENTS_TTL_MS) {
+      const clients = (await readClients(datacenter, signal)).map((one) => ({ ...one, ranks: new Map() }));
+      this.#unranked = { clients, atMonoMs: clock.monoMs() };
+    }
+    return this.#unranked.clients;
+  }
+
+  /** Keeps the targets that the group may use and whose nodes are known to be sound. Without one, a group is even enough. */
+  async narrow(candidates: readonly Candidate[], { job }: FollowedJob): Promise<Candidate[]> {
+    const narrowed = [];
+    for (const candidate of candidates) {
+      if (!isRebalancing(candidate.goal)) narrowed.push(candidate);
+      else if (candidate.choice.stay === undefined) {
+        const excluded = await this.#excluded.of(job, candidate.allocation.group);
+        const targets = candidate.choice.targets.filter((id) => !excluded.has(id) && this.health.isSound(id));
+        if (targets.length > 0) narrowed.push({ ...candidate, choice: { targets } });
+      }
+    }
+    return narrowed;
+  }
+
+  async reasonToWait(
+    candidate: Candidate,
+    targets: readonly string[],
+    followed: FollowedJob,
+  ): Promise<StayReason | undefined> {
+    const around = await this.#surroundings(candidate, followed);
+    const ofGroup = this.waits
+      .of(followed.job)
+      .filter((wait) => isRebalancing(wait.candidate.goal) && wait.candidate.group === candidate.group);
+    return (
+      reasonToGiveWay(candidate, this.waits.all()) ??
+      reasonToAwaitCalm(candidate, around) ??
+      reasonToAwaitTargets(candidate, targets, ofGroup, around)
+    );
+  }
+
+  /** Reads the clients once more just before a stop, because a drain can have begun since the last round. */
+  async reasonInNewDrain(candidate: Candidate, followed: FollowedJob, datacenter: string, signal: AbortSignal) {
+    const draining = (await this.deps.readClients(datacenter, signal)).filter(({ isDraining }) => isDraining);
+    const clients = followed.clients.map((one) => ({ ...one, isDraining: draining.some(({ id }) => id === one.id) }));
+    return reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...followed, clients }));
+  }
+
+  async #surroundings({ allocation }: Candidate, followed: FollowedJob): Promise<Surroundings> {
+    const { delays, clock } = this.deps;
+    const excluded = await this.#excluded.of(followed.job, allocation.group);
+    return { followed, excluded, health: this.health, delays, monoMs: clock.monoMs() };
+  }
+}

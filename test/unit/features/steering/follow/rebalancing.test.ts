@@ -1,0 +1,342 @@
+/** Tests in virtual time how the placement leader evens out a group. */
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { encodeLedger } from "../../../../../src/features/steering/ledger.js";
+import {
+  guardSpread,
+  healthyAffinity,
+  rankAffinities,
+  sideSpread,
+} from "../../../../../src/features/steering/ranks/blocks.js";
+import { type Rank, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
+import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+
+const ZONE = "${meta.zone}";
+const CLIENT = "${node.unique.id}";
+const spreadOn = (Attribute: string, percents: Record<string, number> = {}) => ({
+  Attribute,
+  SpreadTarget: Object.entries(percents).map(([Value, Percent]) => ({ Value, Percent })),
+});
+const BY_ZONE = { Spreads: [spreadOn(ZONE)] };
+const PLAIN = { Affinities: rankAffinities("near"), Spreads: [guardSpread("near")] };
+const WITH_SPREAD = {
+  Affinities: [healthyAffinity("near")],
+  Spreads: [sideSpread("near"), guardSpread("near", { spread: true })],
+};
+
+interface Setting {
+  onNodes: number[];
+  /** Each node's zone, or "-" for none. */
+  zones?: string;
+  group?: object;
+  fields?: object;
+  /** Without ranks, the leader has no policy. */
+  ranks?: Rank[];
+  sides?: string;
+  followsRanks?: boolean;
+  rebalance?: string;
+  /** Nomad's choice for each replacement. By default, it takes the emptiest target of the last plan. */
+  landsOn?: number;
+}
+
+function cluster({ onNodes, zones = "aabbcc", group = BY_ZONE, ranks, sides = "", landsOn, ...options }: Setting) {
+  const model = Object.assign(new EligibilityModel(zones.length), { ranks, sides });
+  zones.split("").forEach((zone, i) => {
+    model.client(i + 1).properties = new Map([[CLIENT, `${i}`], ...(zone === "-" ? [] : [[ZONE, zone] as const])]);
+  });
+  const rebalance = options.followsRanks ? {} : { rebalance: "true" };
+  const job = model.addJobOnNodes("api", onNodes, { hasMeta: false, group, ...rebalance, ...options });
+  const live = () => job.allocations.filter(({ isLive }) => isLive);
+  const countOn = (id: string) => live().filter(({ clientId }) => clientId === id).length;
+  model.beforeCall = () => {
+    const [emptiest] = model.plannedOn.at(-1)!.toSorted((a, b) => countOn(a) - countOn(b));
+    job.replacesOnNode = landsOn ?? Number(emptiest?.slice(7));
+  };
+  model.startFollowingLeader();
+  /** Advances the time, and makes all replacements healthy. Returns the allocations' nodes, such as "113". */
+  const nodesAfterMinutes = async (minutes: number) => {
+    for (let step = 0; step < minutes * 2; step++) {
+      await model.passSeconds(30);
+      for (const allocation of live()) allocation.isHealthy = true;
+    }
+    return live()
+      .map(({ clientId }) => clientId.at(-1) ?? "")
+      .sort()
+      .join("");
+  };
+  const reason = async () => (await model.ledger()).following?.stays[0]?.reason;
+  return { model, job, live, nodesAfterMinutes, reason };
+}
+
+const UNEVEN = { onNodes: [1, 1, 2, 3, 4, 4] };
+
+describe("rebalancing", () => {
+  test("spreads a job without a policy over a zone that has returned, after five minutes", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual(["112344", ["waiting-to-rebalance"]]);
+    expect([await nodesAfterMinutes(4), await model.stayCodes(), model.errors]).toEqual(["123456", [], []]);
+    expect((await model.ledger()).actions[0]?.reason).toContain("not spread out as the job's spread blocks ask");
+  });
+
+  test.each<Setting & { title: string; stops: number }>([
+    { title: "zones that are one allocation apart", onNodes: [1, 2, 3, 4, 5], stops: 0 },
+    { title: "a spread in the job", ...UNEVEN, group: {}, fields: BY_ZONE, stops: 2 },
+    {
+      title: "a spread over the clients",
+      onNodes: [1, 1, 2, 2, 3, 4],
+      group: { Spreads: [spreadOn(CLIENT)] },
+      stops: 2,
+    },
+    { title: "a client with less than half, without that spread", onNodes: [1, 1, 3, 3, 5, 5], stops: 0 },
+    { title: "a crowded client, without any block", onNodes: [1, 1, 1, 1, 2, 3], group: {}, stops: 2 },
+    { title: "a crowded client beside no empty one", onNodes: [1, 1, 1, 2], zones: "aa", stops: 0 },
+    {
+      title: "a crowded client whose empty peers would skew the spread",
+      onNodes: [1, 1, 2, 3],
+      zones: "abbb",
+      stops: 0,
+    },
+    { title: "clients without the attribute", onNodes: [1, 2, 3, 4, 5], zones: "aabb--", stops: 0 },
+    {
+      title: "targets that are met",
+      onNodes: [1, 1, 2, 2, 3],
+      group: { Spreads: [spreadOn(ZONE, { a: 80 })] },
+      stops: 0,
+    },
+    {
+      title: "targets that are not",
+      onNodes: [1, 3, 4, 5, 6],
+      group: { Spreads: [spreadOn(ZONE, { a: 60 })] },
+      stops: 2,
+    },
+    {
+      title: "the job's targets, which beat the group's",
+      onNodes: [1, 2, 3, 4, 5],
+      group: { Spreads: [spreadOn(ZONE, { c: 100 })] },
+      fields: { Spreads: [spreadOn(ZONE, { a: 40, b: 40, c: 20 })] },
+      stops: 0,
+    },
+    {
+      title: "an affinity against the empty zone",
+      onNodes: [1, 2, 3, 4, 4],
+      group: { ...BY_ZONE, Affinities: [{ LTarget: ZONE, Operand: "=", RTarget: "c", Weight: -50 }] },
+      stops: 0,
+    },
+    { title: "a group that opts out", ...UNEVEN, group: { ...BY_ZONE, Meta: { ibrl_rebalance: "false" } }, stops: 0 },
+    { title: "a sticky disk", ...UNEVEN, group: { ...BY_ZONE, EphemeralDisk: { Sticky: true } }, stops: 0 },
+    { title: "a pair without ibrl_min_healthy", onNodes: [1, 1], stops: 0 },
+    {
+      title: "a group of one",
+      onNodes: [1],
+      group: { Spreads: [spreadOn(ZONE, { c: 100 })], Meta: { ibrl_min_healthy: "0" } },
+      stops: 0,
+    },
+  ])("makes $stops stops for $title", async ({ stops, ...setting }) => {
+    const { model, nodesAfterMinutes } = cluster(setting);
+    await nodesAfterMinutes(9);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([stops, []]);
+  });
+
+  test.each([
+    { Meta: {}, ends: "123456" },
+    { Meta: { ibrl_cross_datacenters: "false" }, ends: "112344" },
+  ])("crosses datacenters unless a key forbids it: %j", async ({ Meta, ends }) => {
+    const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, group: { ...BY_ZONE, Meta } });
+    for (const n of [5, 6]) model.client(n).datacenter = "dc2";
+    expect(await nodesAfterMinutes(9)).toBe(ends);
+  });
+
+  test("neither plans nor waits for clients that the constraints rule out", async () => {
+    const Constraints = [{ LTarget: ZONE, Operand: "!=", RTarget: "c" }];
+    const { model, nodesAfterMinutes } = cluster({ onNodes: [1, 1, 2, 2, 3, 4], group: { ...BY_ZONE, Constraints } });
+    model.excludedNodes = [5, 6];
+    model.setNode(5, "bad");
+    model.client(6).isDraining = true;
+    expect([await nodesAfterMinutes(9), model.plannedOn]).toEqual(["122334", [["client-3", "client-4"]]]);
+  });
+
+  test("names the clients without room, and what the allocation needs", async () => {
+    const task = (CPU: number, MemoryMB: number, Lifecycle?: object) => ({
+      Name: "main",
+      Resources: { CPU, MemoryMB },
+      Lifecycle,
+    });
+    const Tasks = [
+      task(500, 256),
+      task(100, 1_024, { Hook: "prestart" }),
+      task(50, 32, { Hook: "prestart", Sidecar: true }),
+    ];
+    const { job, nodesAfterMinutes, reason } = cluster({ ...UNEVEN, group: { ...BY_ZONE, Tasks } });
+    job.hasRoom = false;
+    await nodesAfterMinutes(6);
+    expect(await reason()).toBe(
+      "The allocation does not fit on node-5 and node-6: memory exhausted. It needs 550 MHz of CPU and 1056 MB of memory.",
+    );
+  });
+
+  test("records one move in a dry run, and makes none", async () => {
+    const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, rebalance: "dry-run" });
+    expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual(["112344", ["dry-run", "dry-run-queued"]]);
+    expect((await model.ledger()).following?.dryRuns).toHaveLength(1);
+  });
+});
+
+describe("rebalancing a group that follows", () => {
+  const CROWDED = {
+    onNodes: [1, 1, 1, 3, 4, 5],
+    ranks: [1, 1, 3, 3, 3, 3] as Rank[],
+    sides: "nnffff",
+    followsRanks: true,
+  };
+
+  test.each<Partial<Setting> & { title: string; ends: string }>([
+    { title: "within its side", group: WITH_SPREAD, ends: "112345" },
+    { title: "not if it opts out", group: WITH_SPREAD, rebalance: "false", ends: "111345" },
+    { title: "not in its dry run", group: { ...WITH_SPREAD, Meta: { ibrl_follow_ranks: "dry-run" } }, ends: "111345" },
+    { title: "not onto the other side", group: WITH_SPREAD, sides: "nfffff", ends: "111345" },
+    { title: "within its rank", group: PLAIN, onNodes: [1, 1, 1], ends: "112" },
+    { title: "not onto a worse rank", group: PLAIN, onNodes: [1, 1, 1], ranks: [1, 2, 3, 3, 3, 3], ends: "111" },
+    { title: "not if it has no policy's blocks", group: BY_ZONE, ends: "111345" },
+    {
+      title: "not for a spread over the sides that has lost its affinity",
+      group: { Spreads: [spreadOn(sideAttribute("near"))] },
+      rebalance: "true",
+      onNodes: [1, 2, 3, 4, 5],
+      ends: "12345",
+    },
+  ])("happens $title", async ({ ends, ...setting }) => {
+    const { model, nodesAfterMinutes } = cluster({ ...CROWDED, ...setting });
+    for (const [i, client] of [...model.clients.values()].entries())
+      client.properties = new Map([...client.properties, [sideAttribute("near"), i < 5 ? "near" : "far"]]);
+    expect(await nodesAfterMinutes(7)).toBe(ends);
+  });
+
+  test("waits while the policy's target is missing", async () => {
+    const { model, nodesAfterMinutes } = cluster({ ...CROWDED, group: PLAIN, onNodes: [1, 1, 1] });
+    model.target = undefined;
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["111", ["ranks-unknown"]]);
+  });
+
+  test("lets a move toward a better rank go first", async () => {
+    const { model, nodesAfterMinutes } = cluster({
+      ...CROWDED,
+      group: PLAIN,
+      onNodes: [1, 1, 1, 3],
+      ranks: [1, 1, 1, 1, 3, 3],
+    });
+    await nodesAfterMinutes(3);
+    model.ranks = [1, 1, 3, 1, 3, 3];
+    await nodesAfterMinutes(4);
+    expect([model.calls, await model.stayCodes()]).toEqual([[], ["waiting", "other-moves-first"]]);
+    await nodesAfterMinutes(3);
+    expect(model.calls.slice(0, 2)).toEqual(["stop api-3", "stop api-0"]);
+  });
+});
+
+describe("rebalancing waits", () => {
+  test("until five minutes after a drain, whose outage is no fault", async () => {
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
+    for (let drains = 0; drains < 3; drains++) {
+      Object.assign(model.client(5), { isDraining: true, isEligible: false });
+      await nodesAfterMinutes(drains === 0 ? 7 : 1);
+      expect(await reason()).toBe("Rebalancing waits until the drain of node-5 has ended.");
+      model.setNode(5, "unresponsive");
+      Object.assign(model.client(5), { isDraining: false, isEligible: true });
+      await nodesAfterMinutes(0.5);
+      model.setNode(5, "good");
+      await nodesAfterMinutes(0.5);
+    }
+    expect([await nodesAfterMinutes(4), await nodesAfterMinutes(3)]).toEqual(["112344", "123456"]);
+  });
+
+  test("after a drain that began and ended between two rounds", async () => {
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
+    await nodesAfterMinutes(4);
+    model.drainNode(6);
+    expect(await nodesAfterMinutes(4.5)).toBe("112344");
+    expect(await reason()).toContain("node-6 has just been drained");
+    expect(await nodesAfterMinutes(3)).toBe("123455");
+  });
+
+  test("while Nomad could choose a faulty client, and for each client that has returned", async () => {
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
+    model.setNode(6, "bad");
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["112344", ["faulty-node"]]);
+    model.setNode(6, "good");
+    expect(await nodesAfterMinutes(4.5)).toBe("112344");
+    expect(await reason()).toContain("if node-6 stays healthy");
+    expect(await nodesAfterMinutes(3)).toBe("123456");
+  });
+
+  test.each([
+    { group: PLAIN, ends: "112" },
+    { group: { ...PLAIN, Spreads: [...PLAIN.Spreads, ...BY_ZONE.Spreads] }, ends: "111" },
+  ])("for a faulty client unless the guard keeps work off it (case %#)", async ({ group, ends }) => {
+    const { model, nodesAfterMinutes } = cluster({
+      onNodes: [1, 1, 1],
+      zones: "aab",
+      ranks: [1, 1, 6],
+      followsRanks: true,
+      group,
+    });
+    model.setNode(3, "bad");
+    expect(await nodesAfterMinutes(7)).toBe(ends);
+  });
+
+  test("for ever for a client without a sidecar", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    for (const n of [5, 6]) model.hosts.delete(`node-${n}`);
+    expect([await nodesAfterMinutes(7), model.plannedOn]).toEqual(["112344", []]);
+  });
+
+  test("during a pause", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    model.pause.isPaused = true;
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["112344", ["paused"]]);
+  });
+});
+
+describe("a miss of rebalancing", () => {
+  test("rests the group for an hour, and the third until its rules change, also under a new leader", async () => {
+    const { model, job, nodesAfterMinutes } = cluster({ ...UNEVEN, landsOn: 2 });
+    await nodesAfterMinutes(8);
+    model.startFollowingLeader();
+    await model.passSeconds(55 * 60);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([1, ["rebalancing-missed"]]);
+    await nodesAfterMinutes(130);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["rebalancing-given-up"]]);
+    job.group = { Spreads: [spreadOn(ZONE, { c: 34 })] };
+    await nodesAfterMinutes(1);
+    expect(model.calls).toHaveLength(4);
+  });
+
+  test("is forgotten after a day", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    const { rulesHash } = (await model.nomad().job({ namespace: "default", jobId: "api" })).groups.get("web")!;
+    const missesAtMs = [0, 1, 2].map(() => model.time.nowMs() - (24 * 60 - 8) * 60_000);
+    const rebalancing = [{ namespace: "default", jobId: "api", group: "web", rulesHash, missesAtMs }];
+    const following = { attempts: [], stays: [], rebalancing };
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], following }));
+    expect([await nodesAfterMinutes(7.5), await nodesAfterMinutes(3)]).toEqual(["112344", "123456"]);
+  });
+
+  test("includes a replacement that ends its crowding on a worse rank", async () => {
+    const { model, nodesAfterMinutes } = cluster({
+      onNodes: [1, 1, 1],
+      ranks: [1, 1, 3],
+      zones: "aab",
+      group: PLAIN,
+      landsOn: 3,
+    });
+    await nodesAfterMinutes(7);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([1, ["rebalancing-missed"]]);
+  });
+
+  test("includes a replacement that fails later, and is rescheduled to where it came from", async () => {
+    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: "aabc" });
+    expect(await nodesAfterMinutes(10)).toBe("234");
+    const moved = live().at(-1)!;
+    job.allocations.push({ ...moved, id: "again", clientId: "client-1" });
+    Object.assign(moved, { isLive: false, fields: { ClientStatus: "failed" } });
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["123", ["rebalancing-missed"]]);
+  });
+});
