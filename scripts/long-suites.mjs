@@ -300,7 +300,7 @@ export const LONG_SUITES = [
   {
     name: "shape-table",
     purpose:
-      "Takes 28 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
+      "Takes 37 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
       "warnings of each. It repeats four with a token that lacks `service:read`. CI runs its short form on Nomad " +
       "1.11.3, and this suite repeats that on 1.6.3.",
     needs: ["root", "micromamba"],

@@ -1,5 +1,5 @@
 /**
- * Runs the short form of test/long/shape-table.test.ts: six shapes of jobs, and a wait of 10 s before a move.
+ * Runs the short form of test/long/shape-table.test.ts: some of its shapes, and a wait of 10 s before a move.
  * It uses Nomad 1.11.3. With HYPERCORE_TEST_PINNED_NOMAD=1, which the long suite `shape-table` sets, it uses 1.6.3.
  */
 import { findBinary } from "../../src/dev/binaries/binaries.js";
@@ -11,6 +11,7 @@ import { ShapeLab } from "../harness/shape-table/shape-lab.js";
 import { shapesNamed } from "../harness/shape-table/shapes.js";
 
 const TIMEOUT_MS = 1_200_000;
+const isPinned = process.env["HYPERCORE_TEST_PINNED_NOMAD"] === "1";
 const SHAPES = shapesNamed(
   "broken-readiness",
   "broken-poststart",
@@ -18,8 +19,14 @@ const SHAPES = shapesNamed(
   "twin-checks-nomad",
   "standby",
   "deploying",
+  "careless",
+  "listed",
+  "before-listed",
+  "replicated",
+  "half-placed",
+  // Nomad 1.6 has no `disconnect` block.
+  ...(isPinned ? [] : ["exclusive"]),
 );
-const isPinned = process.env["HYPERCORE_TEST_PINNED_NOMAD"] === "1";
 let lab: ShapeLab;
 
 afterAll(() => lab?.end(), TIMEOUT_MS);
@@ -34,9 +41,11 @@ testUnless(whyNoLab ?? (isPinned ? null : whyNoNewerNomad) ?? missing("/usr/bin/
     expect(explained).toContain("would stay behind after a failover");
     expect(explained).not.toContain("Running allocations are moved to better-ranked nodes");
     await lab.expectWarnings();
+    expect(await lab.run("hypercore cluster explain listed")).toMatch(/not moved.* restart the job before-listed,/);
     await lab.failOver();
     for (const shape of SHAPES) await lab.expectOutcome(shape);
     expect((await lab.ledger()).lastFailure).toBeUndefined();
+    await lab.rejectCanary("deploying");
   },
   TIMEOUT_MS,
 );

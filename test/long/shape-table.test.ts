@@ -41,7 +41,18 @@ describe("all shapes side by side", () => {
     const list = await lab.run("hypercore cluster explain");
     process.stderr.write(list);
     expect(list).toMatch(/^plain .* yes$/m);
-    expect(list.match(/^\S+(?= +app .* no$)/gm)).toEqual(["never-rescheduled", "opted-out", "peers-nomad"]);
+    expect(list.match(/^\S+(?= +app .* no$)/gm)).toEqual([
+      "bare-mesh",
+      "before-listed",
+      "before-tolerated",
+      "careless",
+      "exclusive",
+      "listed",
+      "never-rescheduled",
+      "opted-out",
+      "peers-nomad",
+      "undelayed",
+    ]);
   });
 
   step("the database fails over", () => lab.failOver());
@@ -49,10 +60,13 @@ describe("all shapes side by side", () => {
   for (const shape of SHAPES)
     independentCase(`${shape.name}: ${shape.stays?.[0] ?? "follows"}`, () => lab.expectOutcome(shape));
 
-  independentCase("a standby, a long shutdown and a restart for a template are not failed replacements", async () => {
-    expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
-    expect((await lab.ledger()).lastFailure).toBeUndefined();
-  });
+  independentCase(
+    "a standby, a long shutdown, a poststop task and a restart for a template are not failed replacements",
+    async () => {
+      expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
+      expect((await lab.ledger()).lastFailure).toBeUndefined();
+    },
+  );
 
   independentCase("cluster explain gives the reasons", async () => {
     const reasons = {
@@ -61,6 +75,11 @@ describe("all shapes side by side", () => {
       "never-rescheduled": "Nomad would not reschedule a failed replacement",
       deploying: "until the job's deployment has ended",
       "peers-nomad": "change_mode",
+      careless: "Add a check",
+      undelayed: 'Add shutdown_delay = "10s" to the task "main"',
+      listed: 'add ibrl_may_restart = "true"',
+      replicated: "switch the primary over",
+      exclusive: "two copies could run",
       "opted-out": "turns ibrl_follow_ranks off",
     };
     for (const [job, reason] of Object.entries(reasons))
@@ -110,8 +129,7 @@ describe("all shapes side by side", () => {
 
 describe("with a token that lacks service:read for the jobs", () => {
   const { step } = scenario(whyNot, TIMEOUT_MS);
-  // These jobs have no callers by the time that they move.
-  const hidden = shapesNamed("broken-readiness", "unchecked").map((shape) => ({ ...shape, harm: undefined }));
+  const hidden = shapesNamed("broken-readiness", "in-task");
   const others = shapesNamed("worker", "broken-readiness-nomad");
   let policy: { ID: string; Rules: string };
 
@@ -135,7 +153,7 @@ describe("with a token that lacks service:read for the jobs", () => {
   step("only the jobs without a service in Consul follow", async () => {
     for (const shape of others) await lab.expectOutcome(shape);
     for (const shape of hidden) await lab.expectOutcome({ ...shape, stays: ["health-unknown", "health-unknown"] });
-    expect(await lab.run("hypercore cluster explain unchecked")).toContain("service:read");
+    expect(await lab.run("hypercore cluster explain in-task")).toContain("service:read");
   });
 
   step("the others follow once the token may read them, also from a node with a warning", async () => {

@@ -20,6 +20,9 @@ const ZONES = ["a", "b", "b"];
 /** With this setting, a client that stalls under dozens of tasks does not lose them. */
 const NOMAD_CONFIG = { server: { heartbeat_grace: "2m" } };
 
+/** The key of the client's metadata to which the group `tied` is constrained. */
+const TIE = "has_license";
+
 interface ListedAllocation extends LabAllocation {
   TaskStates: Record<string, { Restarts: number }> | null;
 }
@@ -45,6 +48,7 @@ export class ShapeLab extends InstallLab {
     await this.#moveDatabaseTo("a");
     await this.run(`hypercore policy put ${POLICY} --near orders`);
     await this.run("for id in $ID2 $ID3; do nomad node eligibility -disable $id; done");
+    await this.run(`nomad node meta apply -node-id $ID1 ${TIE}=true`);
     const affinities = await this.run(`hypercore policy render ${POLICY} --no-spread`);
     for (const shape of this.shapes) {
       await this.#submit(shape, affinities, 0);
@@ -60,6 +64,10 @@ export class ShapeLab extends InstallLab {
     }
     await this.run("for id in $ID2 $ID3; do nomad node eligibility -enable $id; done");
     await Promise.all(this.shapes.map((shape) => this.#breakSibling(shape)));
+    for (const { name, hasPrimary, hasUnplaceableGroup } of this.shapes) {
+      if (hasPrimary) await this.#tagPrimary(name);
+      if (hasUnplaceableGroup) await this.#strandTiedGroup(name);
+    }
     await this.expectRanks(POLICY, "122");
   }
 
@@ -147,12 +155,27 @@ export class ShapeLab extends InstallLab {
     expect(requests.filter((line) => line.endsWith(" ok")).length).toBeGreaterThan(10);
   }
 
+  /**
+   * Fails the deployment of a job's second group. Expects that the first group stays, although it runs the current version,
+   * and that the command which `cluster explain` names is accepted.
+   */
+  async rejectCanary(name: string): Promise<void> {
+    const { ID } = await this.readNomad<{ ID: string }>(`/v1/job/${name}/deployment`);
+    await this.run(`nomad deployment fail -detach ${ID}`);
+    await this.expectOutcome({ name, group: "", hasNoCallers: true, stays: ["update-failed", "update-failed"] });
+    const explain = () => this.run(`hypercore cluster explain ${name}`);
+    const [, revert] = /not moved\. The job's last update has failed.* Run `(.+?)`/.exec(await explain()) ?? [];
+    expect(revert).toBe(`nomad job revert -namespace=default ${name} 0`);
+    await this.run(`${revert?.replace("revert", "revert -detach")}`);
+    await eventually(async () => expect(await explain()).not.toContain("nomad job revert"), PATIENTLY);
+  }
+
   requests(): string[] {
     return this.#caller?.outcomes() ?? [];
   }
 
   async #submit(
-    { name, group, count = 2, meta = "", isDeploying }: Shape,
+    { name, group, count = 2, meta = "", isDeploying, hasUnplaceableGroup }: Shape,
     affinities: string,
     release: number,
   ): Promise<void> {
@@ -169,9 +192,29 @@ export class ShapeLab extends InstallLab {
         ${group}
       }
       ${isDeploying ? `group "other" {\nupdate { canary = 1 }\n${task}\n}` : ""}
+      ${hasUnplaceableGroup ? `group "tied" {\nconstraint {\nattribute = "\${meta.${TIE}}"\nvalue = "true"\n}\n${task}\n}` : ""}
     }`;
     writeFileSync(join(this.folder.path, "job.nomad.hcl"), job);
     await this.run("nomad job run -detach job.nomad.hcl");
+  }
+
+  /** Registers the role as a service of its own, as Patroni does. The job file shows nothing of it. */
+  async #tagPrimary(name: string): Promise<void> {
+    const [instance] = await this.node(0).consul.getJson<{ ServicePort: number }[]>(`/v1/catalog/service/${name}`);
+    const role = { Name: `${name}-role`, Tags: ["master"], Port: instance?.ServicePort };
+    await this.putInConsul("/v1/agent/service/register", role);
+  }
+
+  /** Takes away the only client that suits the group `tied`, so that every plan of the job reports its failure. */
+  async #strandTiedGroup(name: string): Promise<void> {
+    await this.run(`nomad node meta apply -node-id $ID1 -unset ${TIE}`);
+    await eventually(async () => expect(await this.run("nomad node status -json $ID1")).not.toContain(TIE), PATIENTLY);
+    const all = await this.readNomad<ListedAllocation[]>(`/v1/job/${name}/allocations`);
+    await this.run(`nomad alloc stop -detach ${all.find(({ TaskGroup }) => TaskGroup === "tied")?.ID}`);
+    await eventually(
+      async () => expect(await this.run(`nomad job status ${name}`)).toContain("Placement Failure"),
+      PATIENTLY,
+    );
   }
 
   /** Breaks the allocation that Nomad lists second, because the leader considers the first one first. */

@@ -16,6 +16,10 @@ export interface Shape {
   brokenBy?: string;
   /** True if a second group has a canary that awaits its promotion. */
   isDeploying?: boolean;
+  /** True if a second group is tied to a client that is gone before the failover. */
+  hasUnplaceableGroup?: boolean;
+  /** True if one allocation registers itself with the tag `master` before the failover. */
+  hasPrimary?: boolean;
   /** True if no service of the job's name could stay up through a move. */
   hasNoCallers?: boolean;
   /** What some requests must suffer during a move. By default, none may fail. */
@@ -35,7 +39,6 @@ const IN_NOMAD = 'provider = "nomad"';
 /** The timeout is long, so that a busy machine fails no check. */
 const TIMES = 'interval = "5s"\ntimeout = "30s"';
 
-const NO_CHECK = /^None of the group's services has a check.* Add a check/;
 const LISTED_EARLY = /^Nomad's registry lists a new allocation before it accepts connections/;
 const ENDS_EARLY = /^The task "main" stops before .* add shutdown_delay = "10s" to the task "main"/;
 const staysBehind = (reason: string) => new RegExp(`^At least one allocation would stay behind.* ${reason}`);
@@ -61,11 +64,7 @@ function mesh(name: string, checks = ""): Shape {
   const proxy = taskBlock(["/bin/sh", "-c", command], { cpu: 30, memory: 64 }).replace('task "main"', "sidecar_task");
   const connected = service(`${checks}\nconnect {\nsidecar_service {}\n${proxy}\n}`, name);
   const network = 'network {\nmode = "bridge"\nport "http" {}\n}';
-  return {
-    name,
-    group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n"),
-    warnings: checks === "" ? [NO_CHECK] : [],
-  };
+  return { name, group: [...ANY_CNI_VERSION, network, DELAY, connected, server()].join("\n") };
 }
 
 const POSTSTART = 'lifecycle { hook = "poststart" }';
@@ -93,6 +92,22 @@ const LISTS_PEERS = server({
   }`,
 });
 
+/** Returns a job that does not follow, and that restarts whenever the instances of the service change. */
+function listing(listed: string, meta = ""): Shape {
+  const template = `template {
+    data        = "{{ range service \\"${listed}\\" }}{{ .Port }} {{ end }}"
+    destination = "local/upstreams"
+  }`;
+  return {
+    name: `before-${listed}`,
+    group: taskBlock(SLEEP, { more: template }),
+    count: 1,
+    meta: `ibrl_follow_ranks = "false"\n${meta}`,
+    hasNoCallers: true,
+    stays: ["no reason"],
+  };
+}
+
 /** The task `proxy` declares the service, and passes each request on to the task `main`. */
 function behindProxy(inApplication: string): string {
   const proxy = server({ ports: "$NOMAD_PORT_http $NOMAD_PORT_app", more: `${DELAY}\n${service(check("ready"))}` });
@@ -109,14 +124,43 @@ export const SHAPES: readonly Shape[] = [
   { name: "plain", group: `${PLAIN}\n${named("script", taskBlock(["/bin/true"], { more: POSTSTART }))}` },
   { name: "broken-plain", group: PLAIN, brokenBy: "not-ready" },
   { name: "in-task", group: `${PORTS}\n${server({ more: `${DELAY}\n${service(check("ready"))}` })}` },
-  // Without a check, Consul returns a new instance before it listens.
-  { name: "unchecked", group: web(service(""), inReplacement("sleep 45")), harm: "retried", warnings: [NO_CHECK] },
+  {
+    name: "careless",
+    group: [PORTS, service(""), taskBlock(SLEEP)].join("\n"),
+    hasNoCallers: true,
+    stays: ["no-check", "no-check"],
+    warnings: [/^The service "careless" has no effective shutdown_delay.* to the group/],
+  },
+  {
+    name: "undelayed",
+    group: [PORTS, DELAY, server({ more: service(check("ready")) })].join("\n"),
+    hasNoCallers: true,
+    stays: ["no-shutdown-delay", "no-shutdown-delay"],
+  },
+  { name: "listed", group: PLAIN, hasNoCallers: true, stays: ["restarts-others", "restarts-others"] },
+  listing("listed"),
+  { name: "tolerated", group: PLAIN },
+  listing("tolerated", 'ibrl_may_restart = "true"'),
+  {
+    name: "replicated",
+    group: PLAIN,
+    hasPrimary: true,
+    stays: ["is-primary"],
+    warnings: [staysBehind('has the tag "master"')],
+  },
+  {
+    name: "exclusive",
+    group: `disconnect {\nlost_after = "1h"\nreplace = false\n}\n${taskBlock(SLEEP)}`,
+    hasNoCallers: true,
+    stays: ["must-not-overlap", "must-not-overlap"],
+  },
+  { name: "half-placed", group: taskBlock(SLEEP), hasNoCallers: true, hasUnplaceableGroup: true },
   { name: "readiness", group: web(service(READINESS)) },
   { name: "broken-readiness", group: web(service(READINESS)), brokenBy: "not-ready", warnings: [SERVES_ALONE] },
   { name: "poststart", group: POSTSTART_SERVER, warnings: [ENDS_EARLY] },
   { name: "broken-poststart", group: POSTSTART_SERVER, brokenBy: "crash", warnings: [ENDS_EARLY] },
-  mesh("bare-mesh"),
-  { ...mesh("broken-bare-mesh"), brokenBy: "deaf-proxy" },
+  { ...mesh("bare-mesh"), stays: ["no-check", "no-check"] },
+  mesh("checked-mesh", check("ready")),
   { ...mesh("broken-checked-mesh", check("ready")), brokenBy: "deaf-proxy" },
   {
     name: "twin-checks-nomad",
@@ -140,6 +184,11 @@ export const SHAPES: readonly Shape[] = [
   { name: "proxied", group: behindProxy(DELAY) },
   // The leader takes jobs in the order of their names, so this one's long moves overlap with the others.
   { name: "a-long-shutdown", group: PLAIN.replace(DELAY, 'shutdown_delay = "5m"') },
+  {
+    name: "a-long-poststop",
+    group: `${taskBlock(SLEEP)}\n${named("upload", taskBlock(["/bin/sleep", "330"], { more: 'lifecycle { hook = "poststop" }' }))}`,
+    hasNoCallers: true,
+  },
   { name: "worker", group: taskBlock(SLEEP), hasNoCallers: true },
   { name: "by-index", group: web(service(check("ready"), "shard-${NOMAD_ALLOC_INDEX}")), hasNoCallers: true },
   { name: "single", group: PLAIN, count: 1, hasNoCallers: true },
