@@ -24,6 +24,7 @@ const QUIET_MS = { allFollowed: 60_000, otherwise: 300_000 };
 const MAX_FAILOVERS = 50;
 const MAX_NAMED_JOBS = 5;
 const MAX_REASON_LENGTH = 300;
+const NOT_RANKED = "The ranks are not up to date, so jobs may not have followed. `hypercore policy list` shows why.";
 
 export interface FailoversDeps extends FollowProgressDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
@@ -59,9 +60,10 @@ export class Failovers {
   }
 
   /** Policies with the same target see its move in the same round, and so share one entry. */
-  #withLastMove(all: Failover[], { policy, targets = [] }: RankStatus): Failover[] {
-    const { rankStatus, targetOf, clock } = this.deps;
-    const { selector = "", atMs = 0 } = targetOf(policy)?.lastMove ?? {};
+  #withLastMove(all: Failover[], { policy }: RankStatus): Failover[] {
+    const { targetOf, clock } = this.deps;
+    const { lastMove, targets = [] } = targetOf(policy) ?? {};
+    const { selector = "", atMs = 0 } = lastMove ?? {};
     const { places = [] } = targets.find((one) => one.selector === selector) ?? {};
     const [[place], [node, ...otherHosts]] = [places, hostsOf(places)];
     // A service on several hosts has no primary, and leaves its places in every rolling deployment.
@@ -69,20 +71,18 @@ export class Failovers {
     const last = all.findLast((one) => one.selector === selector);
     if (atMs <= (last?.movedAtMs ?? 0) || clock.nowMs() - atMs > MAX_OPEN_MS) return all;
     this.#quietSinceMs.delete(selector);
-    const policies = rankStatus()
-      .filter((status) => status.targets?.some((one) => one.selector === selector))
-      .map((status) => status.policy);
-    const moved = { selector, policies, movedAtMs: atMs, node, place: placeText(place), movers: [] };
+    const moved = { selector, policies: [], movedAtMs: atMs, node, place: placeText(place), movers: [] };
     if (last === undefined || last.outcome !== undefined) return [...all, { ...moved, sinceMs: atMs, count: 1 }];
     return all.with(all.indexOf(last), { ...moved, sinceMs: last.sinceMs, count: last.count + 1 });
   }
 
   async #review(before: Failover, datacenter: string, signal: AbortSignal): Promise<Failover> {
     const { consul, targetOf, areRanksShown, clock } = this.deps;
-    const { selector, policies, sinceMs } = before;
+    const { selector, sinceMs } = before;
+    const policies = [...new Set([...before.policies, ...this.#policiesOf(selector)])];
     const { ledger } = await readLedger(consul, datacenter, { signal });
     const jobs = await readFollowProgress(this.deps, policies, ledger, signal);
-    const failover = { ...before, movers: moversOf(before, jobs, clock.nowMs()) };
+    const failover = { ...before, policies, movers: moversOf(before, jobs, clock.nowMs()) };
 
     const isRanked = policies.every((one) => targetOf(one) !== undefined && areRanksShown(one));
     // The leader checks no job during a move.
@@ -97,9 +97,14 @@ export class Failovers {
     const lines = jobs.length === 0 ? [] : isRanked ? outcomeLines(failover, jobs) : [NOT_RANKED];
     return { ...failover, movers: [], outcome: { atMs: clock.nowMs(), lines } };
   }
-}
 
-const NOT_RANKED = "The ranks are not up to date, so jobs may not have followed. `hypercore policy list` shows why.";
+  /** Leaves out a policy that ranks nothing at present, so that it does not delay the outcome. */
+  #policiesOf(selector: string): string[] {
+    const { rankStatus, targetOf } = this.deps;
+    const hasTarget = (policy: string) => targetOf(policy)?.targets?.some((one) => one.selector === selector);
+    return rankStatus().flatMap(({ policy, hasMatch }) => (hasMatch !== false && hasTarget(policy) ? policy : []));
+  }
+}
 
 /** A new leader does not know the jobs at first, so an entry stays without its job. */
 function moversOf({ movers }: Failover, jobs: readonly JobProgress[], nowMs: number): Failover["movers"] {

@@ -44,8 +44,8 @@ export interface RoundView {
 export class PolicyRanks {
   readonly held: HeldRanks;
   #isTargetMissing = false;
-  #isNear = false;
-  #dnsName: TargetState["dnsName"];
+  /** What the last round with a target saw, besides its moves. */
+  #seen: Pick<TargetState, "targets" | "isNear" | "dnsName"> = {};
   #outsiders: ReadonlySet<string> = new Set();
   /** Nomad has not yet shown these clients' ranks by this version of the policy. */
   #pending: { version: string; ids: ReadonlySet<string> } | undefined;
@@ -66,7 +66,7 @@ export class PolicyRanks {
   /** Returns undefined while the target is missing, or has a second primary. */
   target(monoMs: number): TargetState | undefined {
     if (this.#isTargetMissing) return undefined;
-    return { ...this.moves.state(monoMs), isNear: this.#isNear, ...(this.#dnsName && { dnsName: this.#dnsName }) };
+    return { ...this.moves.state(monoMs), ...this.#seen };
   }
 
   /**
@@ -133,8 +133,8 @@ export class PolicyRanks {
     const decision = await decideForRanks({ nodes, policies, services, sites, nowMs, ...(among && { among }) });
     // Failovers are detected from the registered instances. Their locations would also change with the measurements.
     const isFailover = this.moves.observe(instances, atMs, nowMs);
-    this.#isNear = hasTarget(policies.spawn.policy);
-    this.#dnsName = dnsNameOf(instances);
+    const dnsName = dnsNameOf(instances);
+    this.#seen = { targets, isNear: hasTarget(policies.spawn.policy), ...(dnsName && { dnsName }) };
     held.update(round, standingsOf(decision, warned), isFailover);
     const ofTargets = targets.flatMap((target) => target.warnings);
     const warnings = noMatch ? [noMatch] : [...ofTargets, ...held.warnings(clients)];

@@ -4,6 +4,7 @@ import * as json from "../../../base/json/json-fields.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import type { Instance, Instances } from "../../placement/targets/instance.js";
+import type { Target } from "../../placement/targets/target.js";
 
 /** A target that moves more often is flapping. */
 const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
@@ -21,6 +22,8 @@ export interface TargetState {
   isFollowedQuickly: boolean;
   /** The service that moved last, and the Unix time of that. */
   lastMove?: { selector: string; atMs: number };
+  /** The places as of that observation. The published status can be a round older. */
+  targets?: readonly Target[];
   /** The target is flapping, and will have rested at this Unix time unless it moves again. */
   flapsUntilMs?: number;
   /** True if the policy keeps work near its target, unlike one that only compares prices. */

@@ -95,7 +95,7 @@ describe("the ranks near a DNS name", () => {
     expect(await answer(bad)).toBe("1133");
     expect(keeper.status()[0]?.problem).toContain(problem);
     await answer(["10.0.1.77"]);
-    expect(keeper.targetOf("near-rds")).toEqual(before);
+    expect(keeper.targetOf("near-rds")).toEqual({ ...before, targets: expect.any(Array) });
   });
 
   test("warn of a zone without clients before a failover, and of a proxy", async () => {
