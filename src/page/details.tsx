@@ -15,6 +15,7 @@ import {
   recentRangeText,
   scaleText,
   shortHistoryRange,
+  startOf,
   useLinkHistories,
 } from "./charts/days.js";
 import { clusterStatus, Outdated } from "./outdated.js";
@@ -81,10 +82,9 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const { historyOf, status } = useLinkHistories([{ from, to }]);
   const moments = historyOf({ from, to });
   const { atMs = 0 } = cluster.value ?? {};
+  const sinceMs = issue && startOf(issue);
   const zoom =
-    issue?.sinceMs === undefined
-      ? shortHistoryRange([moments], atMs)
-      : rangeAround({ sinceMs: issue.sinceMs, untilMs: atMs }, atMs);
+    sinceMs === undefined ? shortHistoryRange([moments], atMs) : rangeAround({ sinceMs, untilMs: atMs }, atMs);
   const chart = { from, to, moments, zoom, showsLoss: issue?.kind === "loss" };
   const scale = chartScaleOf([chart]);
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
@@ -107,8 +107,8 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       {issue !== undefined && (
         <p class={bad === undefined ? "quiet" : "bad"}>
           {issue.oneWayLossRatio !== undefined && `${linkNameText(issue)}: `}
-          {linkIssueText(issue)} {issue.sinceMs === undefined ? "" : formatSinceUtc(issue.sinceMs, nowMs.value)}
-          {bad === undefined && ", silenced"}
+          {linkIssueText(issue)} at present{sinceMs !== undefined && `. Faulty ${formatSinceUtc(sinceMs, nowMs.value)}`}
+          {bad === undefined && ", silenced"}.
         </p>
       )}
       <div>

@@ -30,7 +30,7 @@ function Tabs() {
   const names = Object.keys(TABS) as Tab[];
   const { tab } = view.value;
   const { Content } = TABS[tab];
-  const counts: Partial<Record<Tab, number>> = {
+  const counts: Partial<Record<Tab, number | undefined>> = {
     nodes: cluster.value?.nodes.length ?? 0,
     faults: faults.value.length,
     workloads: workloadCount(),

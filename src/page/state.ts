@@ -164,9 +164,9 @@ export function subscribeToState(): void {
     const state = JSON.parse(String(data)) as PageState;
     batch(() => {
       heardAtMs = tickMs.value = Date.now();
-      const isEmpty = state.verdict.isStarting === true && state.silent.length === 0;
-      isStarting.value = isEmpty && !state.isViewer;
-      if (isEmpty) return;
+      isStarting.value = state.verdict.isStarting === true && !state.isViewer;
+      // The empty state of `hypercore ui` is shown only if an outage explains it.
+      if (isStarting.value || (state.verdict.isStarting && state.silent.length === 0)) return;
       cluster.value = state;
       stateReceivedAtMs.value = heardAtMs;
     });

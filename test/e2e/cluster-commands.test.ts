@@ -97,6 +97,14 @@ test("cluster commands: report a Consul outage before the listing or on stderr, 
   expect(one.stderr).toMatch(cause);
 });
 
+test("cluster commands: say that a sidecar without a list of nodes is starting, and print no empty result", async () => {
+  nodes = [];
+  const starting = "The sidecar is still starting. It has not read the cluster yet.\n";
+  const [links, checked] = await Promise.all([run("cluster", "links"), run("cluster", "list", "--fail-on", "bad")]);
+  expect(links).toEqual({ code: 0, stdout: "\n", stderr: starting });
+  expect(checked).toMatchObject({ code: 3, stderr: `${starting}--fail-on: the sidecar is still starting\n` });
+});
+
 test("cluster commands: print a fault to stderr in a pipe, and exit with 3 under --fail-on whichever nodes are selected", async () => {
   const commands = [["metrics", "node-1"], ["list"], ["links"], ["top"]];
   const all = () => Promise.all(commands.map((args) => run("cluster", ...args, "--fail-on", "degraded")));

@@ -202,7 +202,7 @@ test("web UI: a phone shows 100 nodes with whole names, opens details by touch, 
       }
       expect(await accessibilityViolations(page)).toEqual([]);
       await page.getByRole("rowheader", { name: "worker-037" }).tap();
-      await page.getByRole("button", { name: "Open" }).scrollIntoViewIfNeeded();
+      expect(await isInSight(page.getByRole("button", { name: "Open" }))).toBe(true);
       await savePicture(page, "phone-100-map");
       await page.getByRole("button", { name: "Open" }).tap();
       expect(await isInSight(page.getByRole("heading", { name: longName(37), exact: true }))).toBe(true);
@@ -211,7 +211,7 @@ test("web UI: a phone shows 100 nodes with whole names, opens details by touch, 
       await page.goto("about:blank");
       await page.goto(`${url}#incident=0000aaaa`);
       expect(await isInSight(page.getByRole("heading", { name: "Incident 0000aaaa" }))).toBe(true);
-      await page.locator(".days dd", { hasText: `Check ${longName(37)} first` }).waitFor();
+      expect(await isInSight(page.locator(".days dd", { hasText: `Check ${longName(37)} first` }))).toBe(true);
       expect(await cutOffTexts(page)).toEqual([]);
       await savePicture(page, "phone-100-fault");
     },

@@ -9,12 +9,13 @@ import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
 import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../harness/browser.js";
-import { runCli } from "../harness/built-cli.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
 
 const WAIT = { timeoutMs: 180_000, everyMs: 1_000 };
 const TIMEOUT_MS = 600_000;
+/** The peers' records from before a restart are replaced within this time. */
+const SETTLING_MS = 40_000;
 /** The outage outlasts a step of the links' history. */
 const OUTAGE_MS = 330_000;
 
@@ -65,25 +66,18 @@ test(
       new MutationObserver(() => said.add(document.querySelector("h1").textContent))
         .observe(document.querySelector("h1"), { subtree: true, childList: true, characterData: true })`);
     await sidecar.stop();
-    // A Nomad agent that hangs delays the sidecar's first record by some seconds.
-    first.nomad?.pause();
-    const printed = new Set<string>();
+    // A Consul agent that hangs prolongs the start to four seconds, which is longer than the page needs to reconnect.
+    first.consul.pause();
     try {
       await sidecar.start();
-      await eventually(async () => {
-        const { stdout, stderr } = await runCli(["cluster", "links"], cluster.environment());
-        printed.add(stderr + stdout);
-        expect(stdout).toContain("node-4");
-      }, WAIT);
+      await desktop.getByRole("heading", { name: /^The sidecar is still starting\./ }).waitFor();
+      await savePicture(desktop, "restart");
     } finally {
-      first.nomad?.resume();
+      first.consul.resume();
     }
-    await desktop.getByText(/^seen by node-1, [01] s ago/).waitFor();
-    await sleep(40_000);
-    await untilStatus(/good/);
-    const said = [...(await desktop.evaluate<string[]>("[...said]")), ...printed];
-    console.log(said.join("\n--\n"));
-    expect(said).toContainEqual(expect.stringContaining("The sidecar is still starting."));
+    await untilStatus(/^All 6 links are good\.$/);
+    await sleep(SETTLING_MS);
+    const said = await desktop.evaluate<string[]>("[...said]");
     expect(said.filter((text) => /no sidecars|(All|\d of) [1-5] links/.test(text))).toEqual([]);
   },
   TIMEOUT_MS,
@@ -132,7 +126,7 @@ test(
     await sleep(killedAtMs + OUTAGE_MS - Date.now());
     await expectUnbrokenCharts(phone, "phone-outage");
     await cluster.startNode(cluster.nodes[3] as LocalNode);
-    await phone.locator(".charts strong", { hasText: "node-4 was down" }).waitFor();
+    await phone.locator(".days dd", { hasText: "node-4 was down" }).waitFor();
     await expectUnbrokenCharts(phone, "phone-outage-over");
   },
   2 * TIMEOUT_MS,

@@ -118,8 +118,10 @@ function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
   if (scope !== "host")
     return all.filter(({ from, to }) => (sides ?? []).every((side) => side.nodes.some((n) => n === from || n === to)));
   const linked = all.flatMap(({ from, to }) => (from === first ? [to] : to === first ? [from] : []));
+  // The observer has the longest history, but in a large cluster it may not probe the host.
+  const observer = observerOf(first);
   const peers = new Set([
-    observerOf(first),
+    ...(linked.length === 0 || linked.includes(observer) ? [observer] : []),
     ...linked,
     ...(hosts.length > LINKS_PER_NODE + 1 ? [] : hosts.map(({ name }) => name)),
   ]);
@@ -223,6 +225,7 @@ export function HistoryCharts() {
         <PeriodChoice />
       </div>
       {isSelected && <Outdated what="the cluster" status={clusterStatus.value} />}
+      {isSelected && <SelectedFaultFacts />}
       {!isStale.value && <Outdated what="the charts" status={status} />}
       {hasCharts && (
         <>
@@ -235,9 +238,9 @@ export function HistoryCharts() {
           </p>
           <ul class="charts">
             <li>
-              <strong>{fault?.text ?? "Whole cluster"}</strong>
+              <strong>Whole cluster</strong>
               <span class={isBad ? (verdict?.isBad === true ? "bad" : "degraded") : ""}>
-                {fault?.worst ?? clusterChartCaption(verdict)}
+                {!isSelected && clusterChartCaption(verdict)}
               </span>
               <ClusterChart zoom={zoom} />
             </li>
@@ -249,6 +252,7 @@ export function HistoryCharts() {
               </li>
             ))}
           </ul>
+          {scale.lossRatio !== undefined && <p class="unit">Earlier loss is drawn as an average over five minutes.</p>}
           {isViewer && historySinceMs > atMs - DAY_MS && (
             <p class="none">
               The charts of links begin at the start of <code>hypercore ui</code>.
@@ -256,13 +260,7 @@ export function HistoryCharts() {
           )}
         </>
       )}
-      {!hasCharts && fault !== undefined && (
-        <p class="none">
-          <strong>{fault.text}</strong> {fault.worst !== "" && `Worst: ${fault.worst}. `}The charts reach back only 24
-          hours.
-        </p>
-      )}
-      {isSelected && <SelectedFaultFacts />}
+      {!hasCharts && fault !== undefined && <p class="none">The charts reach back only 24 hours.</p>}
       {!isSelected && isBad && pairs.length > rows && (
         <button onClick={() => (showsAllCharts.value = !showsAllCharts.value)}>
           {showsAllCharts.value ? "fewer" : `${pairs.length - rows} more`}
@@ -301,6 +299,7 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
   const bad = hasValues ? issueBetween(from, to) : undefined;
   const issue = hasValues ? (bad ?? silencedIssueBetween(from, to)) : undefined;
   const rtt = hasValues ? linkBetween(from, to)?.rtt : undefined;
+  const value = issue !== undefined ? linkIssueText(issue) : rtt && compactLatencyText(rtt.p50Us);
   return (
     <>
       <ItemLink item={{ type: "link", from, to }}>
@@ -309,7 +308,7 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
           : `${shortName(issue.from.name)} → ${shortName(issue.to.name)}`}
       </ItemLink>
       <span class={bad?.level ?? ""}>
-        {issue !== undefined ? linkIssueText(issue) : rtt === undefined ? "" : compactLatencyText(rtt.p50Us)}
+        {value && selection.value !== undefined && !isStale.value ? `Now: ${value}` : value}
       </span>
     </>
   );
@@ -373,7 +372,7 @@ function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
 }
 
 /** Returns when the listed fault began to which the link's issue belongs. Its links can notice it at other times. */
-function startOf({ kind, from, to, sinceMs }: LinkIssue): number | undefined {
+export function startOf({ kind, from, to, sinceMs }: LinkIssue): number | undefined {
   const fault = listedFaults.value.find(
     (one) => one.untilMs === null && one.kind === kind && isWithinScope(one, from.name, to.name),
   );

@@ -57,7 +57,7 @@ function retentionText(): string {
 }
 
 function FaultRow({ fault }: { fault: ListedFault }) {
-  const { level, untilMs, text, worst, silence } = fault;
+  const { level, untilMs, text, silence } = fault;
   const { atMs = 0 } = cluster.value ?? {};
   const command = silenceCommand(fault);
   return (
@@ -71,7 +71,9 @@ function FaultRow({ fault }: { fault: ListedFault }) {
         <span class="what">
           <ItemLink item={itemOf(fault)}>{text.replace(/\.$/, "")}</ItemLink>.
         </span>
-        <span class="quiet">{[worst, returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}</span>
+        <span class="quiet">
+          {[worstText(fault), returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}
+        </span>
         {command !== undefined && <Command text={command} />}
       </div>
     </li>
@@ -93,6 +95,8 @@ export function SelectedFaultFacts() {
   return (
     <DefinitionList
       all={[
+        ["Fault", <strong>{fault.text}</strong>],
+        ["Size", worstText(fault) || undefined],
         ["Time", periodText(fault, atMs)],
         ["Level", fault.level],
         ["Advice", advice && <Sentence text={advice} />],
@@ -149,6 +153,11 @@ function Command({ text }: { text: string }) {
       {text.split(/(--\w+)/).map((part, i) => (i % 2 === 0 ? part : <span key={i}>{part}</span>))}
     </code>
   );
+}
+
+/** A fault that lasts and has no incident yet has only its present figures. */
+function worstText({ worst, id, untilMs }: ListedFault): string {
+  return worst && `${id === null && untilMs === null ? "Now" : "At worst"}: ${worst}`;
 }
 
 /** The end has its date only if that differs from the date of the beginning. */

@@ -2,6 +2,7 @@
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
+import { Outdated } from "../outdated.js";
 import { fetchJson } from "../requests.js";
 import { cluster, nowMs } from "../state.js";
 import { Sentence } from "../words.js";
@@ -34,11 +35,15 @@ function listedWorkloads(): PlacedWorkload[] {
   return workloadsOnNodes().filter(({ job }) => !down.has(job) && (job !== SIDECAR_JOB || showsSidecars.value));
 }
 
-export function workloadCount(): number {
+/** Returns undefined if the server hides the workloads. */
+export function workloadCount(): number | undefined {
+  if (cluster.value?.jobsHidden !== undefined) return undefined;
   return listedWorkloads().length + (cluster.value?.verdict.downWorkloads?.count ?? 0);
 }
 
 export function Workloads() {
+  const hidden = cluster.value?.jobsHidden;
+  if (hidden !== undefined) return <Outdated what="the workloads" status={{ problem: hidden, isRefused: true }} />;
   const all = listedWorkloads();
   const { count = 0, oldest = [] } = cluster.value?.verdict.downWorkloads ?? {};
   return (

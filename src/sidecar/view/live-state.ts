@@ -44,6 +44,8 @@ export interface PageState {
   isViewer: boolean;
   /** The history of links begins at this Unix time. Absent if it goes back to an earlier process. */
   historySinceMs?: number | undefined;
+  /** Set if the server has removed the jobs from this state. The sentence says how to see them. */
+  jobsHidden?: string;
   verdict: ClusterHealth;
   silent: DependencyOutage[];
   nodes: PageNode[];
