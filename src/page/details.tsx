@@ -1,8 +1,8 @@
 /** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
 import { useLayoutEffect } from "preact/hooks";
-import { STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
+import { aboutText, STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../base/text/figure-text.js";
-import { formatUtcTime, formatSinceUtc } from "../base/text/time-text.js";
+import { formatUtcTime } from "../base/text/time-text.js";
 import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-values.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
 import { presentFaultText } from "../cli/faults/problems.js";
@@ -107,7 +107,8 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       {issue !== undefined && (
         <p class={bad === undefined ? "quiet" : "bad"}>
           {issue.oneWayLossRatio !== undefined && `${linkNameText(issue)}: `}
-          {linkIssueText(issue)} at present{sinceMs !== undefined && `. Faulty ${formatSinceUtc(sinceMs, nowMs.value)}`}
+          {linkIssueText(issue)} at present
+          {sinceMs !== undefined && `. Faulty since ${aboutText(issue)}${formatUtcTime(sinceMs, nowMs.value)} UTC`}
           {bad === undefined && ", silenced"}.
         </p>
       )}

@@ -1,12 +1,12 @@
 /** Holds the faults with the stored incidents, and the one that the page's address selects. */
 import { computed, effect, signal } from "@preact/signals";
-import { isSettled } from "../beacon/incidents/incident.js";
+import { type Incident, isSettled } from "../beacon/incidents/incident.js";
 import { type ListedFault, listFaults } from "../cli/faults/fault-list.js";
 import type { IncidentListing } from "../features/incidents/listing.js";
 import type { Item } from "./address/address.js";
 import { correctView, view } from "./address/router.js";
 import { fetchJson, type ReadStatus, Resource } from "./requests.js";
-import { cluster, RECENT_FAULT_MS } from "./state.js";
+import { cluster, incidents, nowMs, RECENT_FAULT_MS } from "./state.js";
 
 /** If Consul fails, the server responds with what it read last, and with the problem. */
 export type ServedListing = IncidentListing & { problem?: string };
@@ -23,12 +23,11 @@ export const incidentsStatus = computed((): ReadStatus => {
   return failed ?? { problem: lastDay.data.value?.problem };
 });
 
-export const incidents = computed(() => {
-  const { atMs = 0 } = cluster.value ?? {};
-  const old = lastMonth.data.value?.incidents.filter((incident) => isSettled(incident, atMs)) ?? [];
+function joinListings(): Incident[] {
+  const old = lastMonth.data.value?.incidents.filter((incident) => isSettled(incident, nowMs.peek())) ?? [];
   const all = [...old, ...(lastDay.data.value?.incidents ?? [])];
   return [...new Map(all.map((incident) => [incident.id, incident])).values()];
-});
+}
 
 export const faults = computed(() => (cluster.value ? listFaults(cluster.value.verdict, incidents.value) : []));
 
@@ -81,6 +80,7 @@ function firstNodesOf({ nodes }: ListedFault): string[] {
 export function followIncidents(): void {
   lastDay.poll(() => fetchJson("/incidents"), DAY_POLL_INTERVAL_MS);
   lastMonth.poll(() => fetchJson("/incidents?since=0"), MONTH_POLL_INTERVAL_MS);
+  effect(() => void (incidents.value = joinListings()));
   effect(() => {
     const id = selectedFault.value?.id;
     if (id && selection.value?.type === "fault") correctView({ item: { type: "incident", id } });

@@ -3,10 +3,19 @@ import { batch, computed, signal } from "@preact/signals";
 import type { Finding } from "../beacon/diagnosis/findings.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import { type EndedFault, isBadFault } from "../beacon/diagnosis/summary/faults.js";
+import type { Incident } from "../beacon/incidents/incident.js";
+import { withIncidentTimes } from "../cli/faults/fault-list.js";
 import { sharedNamePrefix } from "./map/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
-export const cluster = signal<PageState | undefined>(undefined);
+const streamedState = signal<PageState | undefined>(undefined);
+/** The stored incidents, which incidents.ts reads. */
+export const incidents = signal<readonly Incident[]>([]);
+/** Its faults have the times of their incidents, so that the status line, the map and the charts agree with the list. */
+export const cluster = computed((): PageState | undefined => {
+  const state = streamedState.value;
+  return state && { ...state, verdict: withIncidentTimes(state.verdict, incidents.value) };
+});
 /** Two times by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const stateReceivedAtMs = signal(Date.now());
 const tickMs = signal(Date.now());
@@ -167,7 +176,7 @@ export function subscribeToState(): void {
       isStarting.value = state.verdict.isStarting === true && !state.isViewer;
       // The empty state of `hypercore ui` is shown only if an outage explains it.
       if (isStarting.value || (state.verdict.isStarting && state.silent.length === 0)) return;
-      cluster.value = state;
+      streamedState.value = state;
       stateReceivedAtMs.value = heardAtMs;
     });
   };

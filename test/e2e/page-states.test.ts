@@ -405,6 +405,24 @@ test("web UI: each incident has an address, and a fault that lasts has its silen
   });
 }, 120_000);
 
+test("web UI: the status line, the list, the panel and the charts give a fault its incident's times", async () => {
+  const [sinceMs, untilMs] = [NOW_MS - 228_000, NOW_MS - 60_000];
+  // The nodes have signed other times, as they do if their links notice a fault one after the other.
+  const faultOf = ofHost(3, { ...SMALL_MTU, sinceMs: sinceMs - 45_000, untilMs: untilMs + 45_000 });
+  const finding = { ...lossOfNode3("", 0).finding, kind: "large-packets" as const };
+  const incidents = [lossOfNode3("0000aaaa", sinceMs, { untilMs, finding })];
+  await withPage({ hosts: 5, faultOf, incidents }, async (page, { url }) => {
+    await page.goto(`${url}#incident=0000aaaa`);
+    const [since, until] = [sinceMs, untilMs].map((ms) => new Date(ms).toISOString().slice(11, 19));
+    for (const part of ["h1", ".faults li", ".days dl"])
+      await page.locator(part, { hasText: "about 2 min 48 s" }).getByText(`${since} to ${until} UTC`).waitFor();
+    const width = await page.evaluate<number>("document.querySelector('.days path.bad').getBBox().width");
+    // The chart reaches from five minutes before the fault until now.
+    expect(Math.abs((width / 288) * 528 - 168)).toBeLessThan(6);
+    await savePicture(page, "one-story");
+  });
+}, 120_000);
+
 test("web UI: a fault's address gets its ID, and follows it into another incident, without a step for Back", async () => {
   const lossy = { hosts: 5, faultOf: ofHost(3, LOSSY) };
   await withPage(lossy, async (page, { url, show }) => {

@@ -13,7 +13,6 @@ import { correctView, ItemLink } from "../address/router.js";
 import {
   DAY_POLL_INTERVAL_MS,
   faults,
-  incidents,
   incidentsStatus,
   itemOf,
   lastDay,
@@ -24,7 +23,7 @@ import {
 import { Outdated } from "../outdated.js";
 import { fetchJson, useResource } from "../requests.js";
 import { ActionList } from "./nomad.js";
-import { cluster } from "../state.js";
+import { cluster, incidents } from "../state.js";
 import { Sentence } from "../words.js";
 
 const ROWS_PER_PAGE = 50;
@@ -161,12 +160,13 @@ function worstText({ worst, id, untilMs }: ListedFault): string {
 }
 
 /** The end has its date only if that differs from the date of the beginning. */
-function periodText({ sinceMs, untilMs }: ListedFault, atMs: number): string {
+function periodText({ sinceMs, untilMs, approximate }: ListedFault, atMs: number): string {
+  const about = approximate ? "about " : "";
   const since = sinceMs === null ? "unknown" : formatUtcTime(sinceMs, atMs);
-  if (untilMs === null) return `${since}${sinceMs === null ? "" : " UTC"} to now`;
+  if (untilMs === null) return sinceMs === null ? "unknown to now" : `${about}${since} UTC to now`;
   const [day, endDay] = [sinceMs ?? untilMs, untilMs].map((ms) => new Date(ms).toISOString().slice(0, 10));
   const hasOtherDate = day !== endDay && since.startsWith(day ?? "");
-  return `${since} to ${hasOtherDate ? `${endDay} ` : ""}${formatUtcTime(untilMs, untilMs)} UTC`;
+  return `${about}${since} to ${hasOtherDate ? `${endDay} ` : ""}${formatUtcTime(untilMs, untilMs)} UTC`;
 }
 
 /** Returns undefined if the fault is over or silenced, or is an outage of Consul. */
