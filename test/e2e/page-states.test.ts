@@ -129,7 +129,10 @@ async function withPage(
     await page.goto(served.url);
     await page.locator("main").waitFor();
     await use(page, served);
-    expect(browserErrors.filter((text) => !/ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text))).toEqual([]);
+    const isExpected = (text: string): boolean =>
+      /ERR_(CONNECTION|INCOMPLETE|SOCKET|EMPTY)_/.test(text) ||
+      (shown.hasPrivateReads === true && text.includes("401"));
+    expect(browserErrors.filter((text) => !isExpected(text))).toEqual([]);
   } finally {
     await page.close();
     await served.close();
@@ -492,6 +495,19 @@ test("web UI: each tab says in plain words what it could not read or update", as
     await expectNote("Traffic", /^Could not read this month's traffic\. The server of this page does not answer\.$/);
     await expectNote("Try a policy", /^Could not read the stored policies\./);
     expect(await accessibilityViolations(page)).toEqual([]);
+  });
+}, 120_000);
+
+test("web UI: without a credential, shows the nodes, and says in the other tabs how to see the jobs", async () => {
+  await withPage({ hosts: 3, hasPrivateReads: true }, async (page) => {
+    expect(await page.locator("[role=tabpanel] tbody tr").count()).toBe(3);
+    for (const name of ["Workloads", "Traffic", "Placement", "Try a policy"]) {
+      await page.getByRole("tab", { name, exact: true }).click();
+      await eventually(async () =>
+        expect(await page.getByRole("tabpanel").innerText()).toMatch(/^This cluster has ACLs.* run hypercore ui .*$/),
+      );
+    }
+    await savePicture(page, "no-credential");
   });
 }, 120_000);
 

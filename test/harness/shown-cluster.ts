@@ -18,6 +18,7 @@ import { workloadApi } from "../../src/features/pinned-workloads/api/calls.js";
 import { placementRoute } from "../../src/features/steering/api/placement/route.js";
 import { rankingRoutes } from "../../src/features/steering/api/ranking-routes.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
+import { billCalls } from "../../src/features/traffic/bill/calls.js";
 import { KvStore } from "./kv-store.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
 import type { NomadStatus } from "../../src/features/steering/eligibility/nomad-status-fields.js";
@@ -52,6 +53,8 @@ export interface ShownCluster {
   /** The page gets this from /page/nomad. */
   nomad?: NomadStatus & { actions: readonly IncidentAction[] };
   placement?: ShownPlacement;
+  /** If this is true at the start, the server hides the jobs from a caller without a credential. */
+  hasPrivateReads?: boolean;
 }
 
 const IDLE_NOMAD = { leader: "node-1", mode: null, ineligible: [], declined: [], actions: [] };
@@ -196,9 +199,10 @@ export async function servePage(first: ShownCluster, speed = 1) {
   const api = new HttpApi({
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
-    guard: someGuard(),
+    guard: someGuard(first.hasPrivateReads ? { readers: { refusalOf: async () => "unknown token" } } : {}),
     calls: [
       workloadApi(someWorkloads()),
+      billCalls(() => undefined),
       {
         routes: rankingRoutes({
           services: async () => new Map(),
@@ -217,7 +221,11 @@ export async function servePage(first: ShownCluster, speed = 1) {
       { routes: pageRoutes({ stored: { decision: async () => undefined } }) },
       {
         routes: {
-          "/incidents": { methods: ["GET"], read: (_, { query }) => jsonResponse(200, listing(query)) },
+          "/incidents": {
+            methods: ["GET"],
+            access: "redacted",
+            read: (_, { query }) => jsonResponse(200, listing(query)),
+          },
           "/page/nomad": { methods: ["GET"], read: () => jsonResponse(200, shown.nomad ?? IDLE_NOMAD) },
         },
       },

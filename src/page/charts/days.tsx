@@ -252,7 +252,9 @@ export function HistoryCharts() {
               </li>
             ))}
           </ul>
-          {scale.lossRatio !== undefined && <p class="limits">Earlier loss is drawn as an average over five minutes.</p>}
+          {scale.lossRatio !== undefined && (
+            <p class="limits">Earlier loss is drawn as an average over five minutes.</p>
+          )}
           {isViewer && historySinceMs > atMs - DAY_MS && (
             <p class="none">
               The charts of links begin at the start of <code>hypercore ui</code>.
