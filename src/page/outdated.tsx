@@ -17,7 +17,9 @@ export const clusterStatus = computed((): ReadStatus => {
 /** `what` names the data, as in "the incidents". */
 export function Outdated({ what, status: { atMs, problem, isRefused } }: { what: string; status: ReadStatus }) {
   if (problem === undefined) return null;
-  const reason = <Sentence text={capitalize(problem).replace(/\w$/, "$&.")} />;
+  // A refusal also has advice for scripts, which the state's sentence leaves out.
+  const text = (isRefused && cluster.value?.jobsHidden) || capitalize(problem).replace(/\w$/, "$&.");
+  const reason = <Sentence text={text} />;
   if (isRefused) return <p class="note">{reason}</p>;
   if (atMs === undefined)
     return (
