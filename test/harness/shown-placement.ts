@@ -25,6 +25,8 @@ export interface ShownJob {
   count?: number;
   policy?: string;
   follows?: boolean;
+  /** The value of ibrl_rebalance. */
+  rebalance?: string;
   index?: number;
   /** Further fields of the group. */
   group?: object;
@@ -127,11 +129,17 @@ function jobDocument({
   count = hosts.length,
   policy = "near-db",
   follows = true,
+  rebalance,
   index = 1,
   group,
 }: ShownJob) {
   return nomadJob(id, ["serve"], {
-    job: { Namespace: "default", Version: 0, JobModifyIndex: index, Meta: { ibrl_follow_ranks: String(follows) } },
+    job: {
+      Namespace: "default",
+      Version: 0,
+      JobModifyIndex: index,
+      Meta: { ibrl_follow_ranks: String(follows), ibrl_rebalance: rebalance },
+    },
     group: {
       Count: count,
       Affinities: rankAffinities(policy),

@@ -1,4 +1,5 @@
-/** Formats what `cluster explain` says about a job that has the blocks of `policy render`. */
+/** Formats what `cluster explain` says about one job. */
+import { DRY_RUN } from "../../../agents/nomad/steering/move-keys.js";
 import { groupByKey } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { jobArguments } from "../../../features/steering/explain/group-notes.js";
@@ -24,6 +25,7 @@ const COLUMNS: Columns<AllocationExplanation> = {
   },
   node: { isLeftAligned: true, cell: nodeOf },
   rank: { isLeftAligned: true, cell: ({ rank, isBorrowed }) => rankText(rank, isBorrowed) },
+  zone: { isLeftAligned: true, cell: ({ zone }) => zone ?? undefined },
 };
 
 export function jobExplanationText(job: JobExplanation, options: TableOptions): string {
@@ -62,7 +64,11 @@ function groupParagraphs(
 ): Paragraph[] {
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
-  if (policy === null) return [[`${title}: it does not use a placement policy.`], adviceLines(group, [])];
+  if (policy === null) {
+    const state = group.asksToRebalance ? [...group.problems, ...rebalancingLines(group), ...group.pauses] : [];
+    const table = group.asksToRebalance || group.isUneven ? allocationTable(group, options) : [];
+    return [[`${title}: it does not use a placement policy.`, ...state], table, adviceLines(group, [])];
+  }
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   const advice = [...adviceLines(group, notes), ...detailedNotes(group)];
   if (group.copies.length === 0)
@@ -75,13 +81,11 @@ function groupParagraphs(
       advice,
       group.cure,
     ];
-  const allocations = group.copies.toSorted(
-    (a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)),
-  );
+  const allocations = sortedAllocations(group);
   const movable = allocations.filter(({ isFarByDesign }) => !isFarByDesign);
   return [
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
-    layOutTable(COLUMNS, allocations, options),
+    allocationTable(group, options),
     [
       ...(allocations.some(showsLoan)
         ? ["A new client has a provisional rank until its sidecar has measured the network."]
@@ -92,6 +96,26 @@ function groupParagraphs(
     advice,
     group.cure,
   ];
+}
+
+function sortedAllocations({ copies }: GroupExplanation): AllocationExplanation[] {
+  return copies.toSorted((a, b) => (a.rank ?? 0) - (b.rank ?? 0) || nodeOf(a).localeCompare(nodeOf(b)));
+}
+
+function allocationTable(group: GroupExplanation, options: TableOptions): Paragraph {
+  const hidden = [group.policy === null ? "rank" : [], group.copies.some(({ zone }) => zone) ? [] : "zone"].flat();
+  return group.copies.length === 0 ? [] : layOutTable(COLUMNS, sortedAllocations(group), options, hidden);
+}
+
+/** A note says what is uneven, or what keeps the group from being rebalanced. */
+function rebalancingLines({ movingFrom, rebalances, rebalancingNote, problems }: GroupExplanation): string[] {
+  if (movingFrom !== undefined) return [`An allocation is moving off ${movingFrom}.`];
+  const isEven = rebalancingNote === null && problems.length === 0;
+  if (rebalances === DRY_RUN)
+    return [
+      "Dry run: `hypercore cluster faults --since 7d` lists the moves with which IBRL would have rebalanced the group.",
+    ];
+  return isEven ? ["IBRL rebalances the group if it becomes uneven."] : [];
 }
 
 /** Allocations that stay for the same reason share a line. */

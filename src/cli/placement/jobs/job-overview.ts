@@ -1,5 +1,6 @@
-/** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`. */
+/** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`, or are rebalanced. */
 import { launcherOf } from "../../../agents/nomad/job-name.js";
+import { DRY_RUN } from "../../../agents/nomad/steering/move-keys.js";
 import { groupBy } from "../../../base/group-by.js";
 import {
   adviceLines,
@@ -31,10 +32,11 @@ const COLUMNS: Columns<Row> = {
   policy: { isLeftAligned: true, shrinkOrder: 4, cell: ({ group }) => group.policy ?? undefined },
   copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: countText },
   follows: { isLeftAligned: true, cell: followsText },
+  balance: { isLeftAligned: true, cell: balanceText },
 };
 
 const NO_JOBS =
-  "No job contains the affinity or spread blocks from `hypercore policy render`. " +
+  "No job contains the affinity or spread blocks from `hypercore policy render`, or sets ibrl_rebalance. " +
   "With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
 
 /** Gathering can be a choice, so all such groups share this line. */
@@ -47,6 +49,8 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
   const rows = rowsOf(listed);
   if (rows.length === 0) return NO_JOBS;
   const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
+  if (!rows.some(({ group }) => group.asksToRebalance)) hidden.push("balance");
+  if (rows.every(({ group }) => group.policy === null && !group.hasOptedIn)) hidden.push("policy", "copies", "follows");
   const labelled = listed.map(({ job, group }) => ({ label: groupLabel(job, group), group }));
   const remarks = labelled.flatMap(({ label, group }) => remarksOn(group).map((reason) => ({ reason, label })));
   for (const { label, group } of labelled) if (group.gatheringNote !== null) remarks.push({ reason: GATHERED, label });
@@ -66,7 +70,7 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
 function listedGroups(own: JobExplanation): ListedGroup[] {
   const job = { ...own, job: launcherOf(own.job) };
   return job.groups
-    .filter(({ policy, hasOptedIn }) => policy !== null || hasOptedIn)
+    .filter(({ policy, hasOptedIn, asksToRebalance }) => policy !== null || hasOptedIn || asksToRebalance)
     .map((group) => ({ job, group, isRun: job.job !== own.job }));
 }
 
@@ -91,6 +95,13 @@ function followsText({ group }: Row): string {
   if (!group.follows || group.reasonNotSteered !== null) return "no";
   if (!group.areRanksCurrent || group.reasonToWait !== null) return "not now";
   return group.staysInDatacenter ? "in its datacenter" : "yes";
+}
+
+function balanceText({ group }: Row): string | undefined {
+  if (group.rebalances === null) return undefined;
+  if (group.movingFrom !== undefined) return "moving";
+  if (group.copies.length !== group.count) return "incomplete";
+  return `${group.isUneven ? "uneven" : "even"}${group.rebalances === DRY_RUN ? " (dry run)" : ""}`;
 }
 
 function countText({ job, group, runs }: Row): string | undefined {

@@ -6,7 +6,7 @@ import { connectNomad, type NomadConnection } from "../../../agents/nomad/connec
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import { jobRevision } from "../../../agents/nomad/steering/jobs.js";
-import { readMoveKeys } from "../../../agents/nomad/steering/move-keys.js";
+import { hasMoveMode, readMoveKeys } from "../../../agents/nomad/steering/move-keys.js";
 import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { ApiError } from "../../../api/messages/api-error.js";
 import { fetchRankedJob } from "../../../features/placement/api/policy-client.js";
@@ -115,13 +115,13 @@ export async function listRankedJobs({ endpoint }: PlacementSource, namespace = 
   try {
     const names = await nomad.userJobs.jobsNaming(`\${meta.${RANK_KEY_PREFIX}`, { namespace }, (name, job) => {
       dependents.remember(jobRevision.read(job), job);
-      const { followsRanks, isDryRun } = readMoveKeys(job);
-      if (followsRanks || isDryRun) optedIn.push(name);
+      if (hasMoveMode(readMoveKeys(job))) optedIn.push(name);
     });
     const byKey = new Map([...names, ...optedIn].map((name) => [jobKey(name), name]));
     await forEachConcurrently([...byKey.values()], MAX_CONCURRENT_READS, async (name) => {
       const job = await reader.read(name);
-      if (job === undefined || (job.rankings.length === 0 && !job.hasOptedIn)) return;
+      const isRebalanced = job?.groups.some(({ rebalancing }) => rebalancing?.mode);
+      if (job === undefined || (job.rankings.length === 0 && !job.hasOptedIn && !isRebalanced)) return;
       jobs.push(endpoint.kind === "sidecar" ? await withChecksFromSidecar(job, endpoint.options) : job);
     });
   } catch (error) {

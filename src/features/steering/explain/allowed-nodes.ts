@@ -25,6 +25,8 @@ export interface GroupRanking {
   isCopyable: boolean;
   /** True if the policy has a target, or cannot be read. */
   maySpread: boolean;
+  /** True if the policy is known to have a target. */
+  isNear: boolean;
 }
 
 type GroupClients = Pick<GroupRanking, "group" | "clients"> & { job: Pick<RankedJob, "pool" | "datacenters"> };
@@ -60,7 +62,7 @@ export function alternativesTo(own: ClientRank, allowed: readonly ClientRank[], 
 /** Returns undefined if the best ranks mark the best of the `allowed` clients. */
 export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanking): Mismatch | undefined {
   const { policy, clients, among } = ranking;
-  const pool = poolOf(ranking);
+  const { pool } = ranking.job;
   const isAcrossPools = comparesAcrossPools(among);
   const compared = clients.filter(
     (client) => client.isSchedulable && (isAcrossPools || pool === ALL_POOLS || client.pool === pool),
@@ -87,15 +89,9 @@ export function findMismatch(allowed: readonly ClientRank[], ranking: GroupRanki
   };
 }
 
-/** If a sidecar of release 0.7 has read the job, only its allocations show the pool. */
-function poolOf({ job, group, clients }: GroupClients): string {
-  return job.pool ?? clients.find(({ id }) => id === group.copies[0]?.clientId)?.pool ?? "default";
-}
-
 function limitsOf(ranking: GroupClients): Limit[] {
   const { job, group, clients } = ranking;
-  const pool = poolOf(ranking);
-  const patterns = job.datacenters ?? ["*"];
+  const { pool, datacenters: patterns } = job;
   const datacenters = [...new Set(clients.map(({ datacenter }) => datacenter))]
     .filter((datacenter) => allowsDatacenter(patterns, datacenter))
     .sort();

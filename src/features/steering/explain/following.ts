@@ -34,7 +34,7 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
   const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
   const hasOptedIn = group.hasOptedIn ?? job.hasOptedIn ?? group.reasonNotToFollow === undefined;
   const isDryRun = group.isDryRun === true;
-  const refusal = permission && hasOptedIn ? refusalText(permission) : undefined;
+  const refusal = permission && (hasOptedIn || group.rebalancing?.mode) ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
   const warnings = (group.warnings ?? []).concat(group.callerWarning ?? []);
   if (refusal !== undefined && group.reasonNotToFollow !== undefined) warnings.push(refusal);

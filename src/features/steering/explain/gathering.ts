@@ -1,13 +1,12 @@
-/** Says which allocations a spread keeps far from the target, and whether one failure can take much of a group. It is pure. */
-import { groupBy } from "../../../base/group-by.js";
-import { listText } from "../../../base/text/figure-text.js";
-import type { NodeView } from "../../../beacon/trust/node-view.js";
+/** Says which allocations a spread keeps far from the target, and whether a group is gathered or uneven. It is pure. */
+import { REBALANCE_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Decision } from "../../../policy/decide.js";
+import type { Unevenness } from "../follow/rebalance/unevenness.js";
 import { surplusSide } from "../follow/sides.js";
 import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
 import { otherRegionWarning } from "../sites/other-regions.js";
 import type { Sites } from "../sites/site-latencies.js";
-import { alternativesTo, type GroupRanking } from "./allowed-nodes.js";
+import type { GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, renderCommand } from "./fix.js";
 import { namespaceFlag } from "./group-notes.js";
 import type { ClientRank, RankedGroup } from "./ranked-job.js";
@@ -16,16 +15,10 @@ export interface GatheringContext extends FixContext {
   allowed: readonly ClientRank[];
   /** The trusted nodes' names by the IDs of their Nomad clients. */
   names: ReadonlyMap<string | undefined, string>;
-  nodes: readonly NodeView[];
-  /** The network fault of each node that has one. */
-  warned: ReadonlyMap<string, string>;
   sites?: Sites;
   /** True if the leader may move the group's allocations to any zone. */
   followsAnywhere: boolean;
 }
-
-/** In a smaller group, a client with half of it runs only one or two allocations. */
-const MIN_CROWDED_COUNT = 4;
 
 /** Returns the side that has too much of the group, or undefined if the group lacks the spread over the sides. */
 export function balanceOf(ranking: GroupRanking): Side | "even" | undefined {
@@ -51,42 +44,37 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
   const isInOneZone =
     zone !== undefined && isOnOneSide && used.every((one) => zoneOf(one, context) === zone) && good.some(isElsewhere);
   const isOnOneClient = used.every((one) => one === first) && good.some((other) => other !== first);
-  if (!isInOneZone && !isOnOneClient) return undefined;
+  // The note on rebalancing has the fix for a group whose blocks already ask for more.
+  if ((!isInOneZone && !isOnOneClient) || ranking.group.rebalancing?.uneven?.attribute !== undefined) return undefined;
   const place = isOnOneClient ? `on one client, ${nameOf(first, context)}` : `in one zone, ${zone}`;
   const hasBothSides = new Set(good.map(sideOf)).size > 1;
-  const fix = hasBothSides ? fixBySides(ranking, context) : fixByOwnSpread(ranking, isInOneZone);
+  const fix = hasBothSides ? fixBySides(ranking, context) : fixByOwnSpread(isInOneZone);
   return `All allocations run ${place}, which is a single point of failure. ${fix}`;
 }
 
-/** Returns a note if a client runs half of a complete service, while an equally good client runs none of it. */
-export function crowdingNote(ranking: GroupRanking, context: GatheringContext): string | undefined {
-  const { job, group, clients } = ranking;
-  const { nodes, warned } = context;
-  const { count = 0 } = group;
-  const copies = withoutCanaries(group);
-  if (count < MIN_CROWDED_COUNT || copies.length < count || job.isDeploying || group.hasUnreadConstraints)
-    return undefined;
-  // A client keeps its rank for a minute after a fault, and a dead one keeps it for good.
-  const healthy = new Set(nodes.flatMap(({ name, alive }) => (alive === false || warned.has(name) ? [] : name)));
-  const unused = context.allowed.filter(
-    (client) => healthy.has(nameOf(client, context)) && copies.every(({ clientId }) => clientId !== client.id),
-  );
-  const crowded = groupBy(copies, ({ clientId }) => clientId).flatMap((own) => {
-    const client = clients.find(({ id }) => id === own[0].clientId);
-    if (client === undefined || own.length * 2 < copies.length) return [];
-    const equal = alternativesTo(client, unused, ranking).find((other) => areEquallyGood(client, other, group));
-    return equal === undefined ? [] : { name: nameOf(client, context), equal, own };
-  });
-  const [first] = crowded;
-  if (first === undefined) return undefined;
-  const unusedName = nameOf(first.equal, context);
-  return (
-    `${listText(crowded.map(({ name }) => name).sort())} ${crowded.length === 1 ? "runs" : "each run"} ` +
-    `${first.own.length} of the group's ${copies.length} allocations, while ${unusedName} is equally good and ` +
-    "runs none. IBRL does not rebalance between equally good nodes. " +
-    `If ${unusedName} has room, have Nomad reschedule one of the allocations with ` +
-    `\`${stopCommand(ranking, first.own[0].id)}\`.`
-  );
+/** Says what is uneven, and what IBRL will do about it. `leadersReason` is why the leader has not moved an allocation yet. */
+export function rebalancingNote(
+  { group }: GroupRanking,
+  leadersReason: string | undefined,
+  { names }: Pick<GatheringContext, "names">,
+): string | undefined {
+  const { mode, hasKey, obstacle, uneven } = group.rebalancing ?? {};
+  const isNamedForFollowing = group.hasOptedIn === true && obstacle === group.reasonNotToFollow;
+  const refusal = obstacle && `IBRL does not rebalance the group.${isNamedForFollowing ? "" : ` ${obstacle}`}`;
+  if (uneven === undefined) return (mode && hasKey && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
+  const what = unevenText(uneven, group.copies.length, (id) => names.get(id) ?? `client ${id.slice(0, 8)}`);
+  if (mode !== undefined)
+    return `${what} ${refusal ?? leadersReason ?? "The placement leader has not found a healthy node to move to so far."}`;
+  if (hasKey) return `${what} ${REBALANCE_META_KEY} is turned off for the group.`;
+  return `${what} To let IBRL even the group out, add ${REBALANCE_META_KEY} = "true" to the job's meta.${obstacle ? ` ${obstacle}` : ""}`;
+}
+
+function unevenText({ attribute, from, to }: Unevenness, count: number, nodeOf: (clientId: string) => string): string {
+  const share = `${from.count} of the group's ${count} allocations`;
+  if (attribute === undefined)
+    return `${nodeOf(from.clientId)} runs ${share}, while ${nodeOf(to.clientId)} is equally good and runs none.`;
+  const [full, empty] = [from, to].map(({ clientId, value }) => (value === clientId ? nodeOf(clientId) : value));
+  return `The group is not spread over ${attribute} as its job asks: ${full} has ${share}, and ${empty} has ${to.count || "none"}.`;
 }
 
 /** Includes a spread over the sides that differs from the rendered one. */
@@ -138,12 +126,6 @@ export function remoteWarning(
   return otherRegionWarning(decision, new Set(good.map((client) => nameOf(client, context))));
 }
 
-/** The blocks of `--spread` prefer no rank within a side. */
-function areEquallyGood(own: ClientRank, other: ClientRank, { blocks, hasSideSpread }: RankedGroup): boolean {
-  if (!isGood(own.rank) || (hasSideSpread && sideOf(own) !== sideOf(other))) return false;
-  return blocks === "spread" || own.rank === other.rank;
-}
-
 function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
   const { hasSideSpread, blocks } = ranking.group;
   const move = context.followsAnywhere ? "IBRL moves some of the allocations once that is safe." : stopAdvice(ranking);
@@ -160,23 +142,19 @@ function fixBySides(ranking: GroupRanking, context: GatheringContext): string {
   );
 }
 
-function fixByOwnSpread(ranking: GroupRanking, hasOtherZones: boolean): string {
+function fixByOwnSpread(hasOtherZones: boolean): string {
   const attribute = hasOtherZones
     ? "the attribute that has your zones, such as ${meta.zone} or ${node.datacenter}"
     : "${node.unique.id}";
-  return `To prevent that, run the job with a spread block over ${attribute}. ${stopAdvice(ranking)}`;
+  return `To prevent that, run the job with a spread block over ${attribute}, and with ${REBALANCE_META_KEY} = "true" in its meta.`;
 }
 
-function stopAdvice(ranking: GroupRanking): string {
-  const stop = stopCommand(ranking, withoutCanaries(ranking.group)[0]?.id ?? "");
+function stopAdvice({ job, group }: GroupRanking): string {
+  const stop = `nomad alloc stop ${namespaceFlag(job)}${withoutCanaries(group)[0]?.id.slice(0, 8)}`;
   return (
     "A spread affects only new allocations, so stop up to half of the old ones, " +
     `one at a time, for example with \`${stop}\`.`
   );
-}
-
-function stopCommand({ job }: GroupRanking, allocationId: string): string {
-  return `nomad alloc stop ${namespaceFlag(job)}${allocationId.slice(0, 8)}`;
 }
 
 function nameOf({ id, name }: ClientRank, { names }: GatheringContext): string {

@@ -7,7 +7,7 @@ import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
 /** Returns the notes for a group that the ranks do steer. `usedIds` has the clients of its allocations that may move. */
 export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking, usedIds: readonly string[]): string[] {
-  const { job, group, clients, isByDatacenter } = ranking;
+  const { group, clients, isByDatacenter } = ranking;
   const used = clients.filter(({ id }) => usedIds.includes(id));
   const good = allowed.filter(({ rank }) => rank <= RANK.rest);
   const better = used.flatMap((own) =>
@@ -26,21 +26,23 @@ export function rankNotes(allowed: readonly ClientRank[], ranking: GroupRanking,
     );
   const isBetterElsewhere =
     !isByDatacenter && better.some(({ own, other }) => own.rank !== RANK.poor && own.datacenter !== other.datacenter);
-  if (isBetterElsewhere && followsWithoutCrossing(ranking)) notes.push(datacenterNote(job));
+  if (isBetterElsewhere && followsWithoutCrossing(ranking)) notes.push(datacenterNote(group));
   return notes;
 }
 
 /** Says what to expect of the next moves, although nothing in the job file is wrong. */
 export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRanking, readsConsul = false) {
-  const { job, group, isByDatacenter } = ranking;
+  const { group, isByDatacenter } = ranking;
   const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
   const staysInDatacenter = spansDatacenters && !isByDatacenter && followsWithoutCrossing(ranking);
-  const moveNotes = staysInDatacenter ? [datacenterNote(job)] : [];
-  if (group.usesNomadRegistry && group.reasonNotToFollow === undefined)
+  const moveNotes = staysInDatacenter ? [datacenterNote(group)] : [];
+  const { mode, obstacle } = group.rebalancing ?? {};
+  const moves = group.reasonNotToFollow === undefined || (mode !== undefined && obstacle === undefined);
+  if (group.usesNomadRegistry && moves)
     moveNotes.push(
       "Nomad's registry lists a new allocation before it accepts connections, so callers need their own retries or health checks.",
     );
-  if (group.hasUnreadChecks && group.reasonNotToFollow === undefined) moveNotes.push(unreadChecksNote(readsConsul));
+  if (group.hasUnreadChecks && moves) moveNotes.push(unreadChecksNote(readsConsul));
   return { staysInDatacenter, moveNotes };
 }
 
@@ -54,13 +56,14 @@ export function serviceAccessAdvice(readsConsul: boolean): string {
   return `${readsConsul ? "Use" : "Add --consul, with"} ${tokens}`;
 }
 
-function followsWithoutCrossing({ job, group }: GroupRanking): boolean {
-  return group.reasonNotToFollow === undefined && !(group.crossesDatacenters ?? job.crossesDatacenters);
+function followsWithoutCrossing({ group, isNear }: GroupRanking): boolean {
+  const crosses = isNear ? group.keepsDatacenter !== true : group.crossesDatacenters;
+  return group.reasonNotToFollow === undefined && !crosses;
 }
 
-function datacenterNote(job: RankedJob): string {
-  return job.crossesDatacenters
-    ? `Healthy allocations do not move to a better datacenter, because the group's meta turns ${CROSS_DATACENTERS_META_KEY} off.`
+function datacenterNote({ keepsDatacenter }: RankedGroup): string {
+  return keepsDatacenter
+    ? `Healthy allocations do not move to a better datacenter, because ${CROSS_DATACENTERS_META_KEY} is turned off.`
     : `Healthy allocations move to a better datacenter only with ${CROSS_DATACENTERS_META_KEY} = "true" in the job's meta.`;
 }
 

@@ -4,7 +4,10 @@ import type { GroupExplanation, JobExplanation } from "./job-explanation.js";
 
 const labelsOf = (groups: readonly { label: string }[]) => [...new Set(groups.map(({ label }) => label))];
 
-export function groupLabel(job: JobExplanation, group: GroupExplanation): string {
+export function groupLabel(
+  job: Pick<JobExplanation, "namespace" | "job"> & { groups: readonly unknown[] },
+  group: Pick<GroupExplanation, "group">,
+): string {
   const namespace = job.namespace === "default" ? "" : `${job.namespace}/`;
   return `${namespace}${job.job}${job.groups.length > 1 ? `.${group.group}` : ""}`;
 }
@@ -30,10 +33,10 @@ export function obstacleLines(group: GroupExplanation): string[] {
 
 /** Leaves out the notes that are among the `shown` lines. */
 export function adviceLines(
-  { warnings, moveNotes, crowdingNote }: GroupExplanation,
+  { warnings, moveNotes, rebalancingNote }: GroupExplanation,
   shown: readonly string[],
 ): string[] {
-  const notes = moveNotes.concat(crowdingNote ?? []).filter((one) => !shown.includes(one));
+  const notes = moveNotes.concat(rebalancingNote ?? []).filter((one) => !shown.includes(one));
   return [...warnings.map((one) => `Warning: ${one}`), ...notes.map((one) => `Note: ${one}`)];
 }
 
@@ -54,6 +57,7 @@ export function outdatedBlocksAdvice(groups: readonly { label: string; group: Gr
 
 /** Returns the first obstacle, because the later ones matter only once it is gone. */
 function reasonsOf(group: GroupExplanation): { text: string; code?: string | null }[] {
+  if (group.policy === null && group.asksToRebalance) return [];
   if (group.reasonNotSteered !== null) return [{ text: group.reasonNotSteered }];
   if (group.policy !== null && !group.areRanksCurrent) return [{ text: `The ranks of ${group.policy} are frozen.` }];
   if (group.deploymentWait !== null) return [{ text: group.deploymentWait }];

@@ -1,4 +1,5 @@
 /** Says for each allocation of a user's job which nodes are better, why they are, and why the allocation is not there. It is pure. */
+import type { MoveMode } from "../../../agents/nomad/steering/move-keys.js";
 import { groupBy } from "../../../base/group-by.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import { failuresOf } from "../../../policy/explain/no-match.js";
@@ -7,6 +8,7 @@ import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import { hasTarget } from "../../../policy/file/policy.js";
 import type { Target } from "../../placement/targets/target.js";
 import type { RenderedBlocks } from "../follow/sides.js";
+import { isRebalancing } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";
@@ -23,15 +25,15 @@ import { type FixContext, fixLines, renderCommand } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
 import {
   balanceOf,
-  crowdingNote,
   gatheringNote,
   idleSpreadNote,
   onlySide,
+  rebalancingNote,
   remoteWarning,
   spreadsOverSides,
 } from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
-import type { ClientRank, RankedJob } from "./ranked-job.js";
+import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
 /** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
 export interface JobExplanation {
@@ -60,7 +62,15 @@ export interface GroupExplanation extends GroupFollowing {
   moveNotes: string[];
   /** Present if the group runs in one zone or on one client, although it may use others. It includes the fix. */
   gatheringNote: string | null;
-  /** Present if one client runs half of the group, while an equally good one runs none. It includes the fix. */
+  /** The value of ibrl_rebalance that applies to the group, also if it comes from following. Null if it is not rebalanced. */
+  rebalances: MoveMode | null;
+  /** True if the job or the group has opted in with ibrl_rebalance itself. */
+  asksToRebalance: boolean;
+  /** True if a move would bring the group nearer to its own spreads, or relieve a crowded client. */
+  isUneven: boolean;
+  /** What is uneven, and what IBRL will do about it or what keeps it from that. */
+  rebalancingNote: string | null;
+  /** The same note, if one client runs half of the group while an equally good one runs none. */
   crowdingNote: string | null;
   /** The blocks of `policy render` that the group has. It is null without any. */
   blocks: RenderedBlocks | null;
@@ -88,6 +98,8 @@ export interface AllocationExplanation {
   node: string | null;
   /** Nomad's name for the client. */
   clientName: string | null;
+  /** The zone of the node. Without zones, it is the Nomad datacenter if the group may use several. */
+  zone: string | null;
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
   rank: Rank | null;
@@ -151,14 +163,19 @@ export function explainJob(job: RankedJob, inputs: ExplanationInputs): JobExplan
       const file = decision?.applied.at(-1)?.evaluator.policy;
       const isCopyable = file?.version === 2;
       const maySpread = decision === undefined || hasTarget(file);
+      const isNear = maySpread && (decision !== undefined || Boolean(inputs.targets?.get(policy)?.length));
       const among = amongOf(file);
-      return explainGroup({ job, group, policy, clients, isByDatacenter, among, isCopyable, maySpread }, inputs);
+      return explainGroup(
+        { job, group, policy, clients, isByDatacenter, among, isCopyable, maySpread, isNear },
+        inputs,
+      );
     }),
   );
   return { namespace: job.namespace, job: job.jobId, launchesJobs: job.isParent, groups };
 }
 
-function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupExplanation {
+function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExplanation {
+  const inputs = { ...all, stays: all.stays.filter(({ goal }) => !isRebalancing(goal)) };
   const { job, group, policy } = ranking;
   const { readsConsul } = inputs;
   const allowed = allowedClients(ranking);
@@ -172,7 +189,7 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const comparison = { ranking, balance, allowed, names, decision, ownRanks, isMismatched: mismatch !== undefined };
   // If the group may use only one node, other ranks would change nothing, so no fix is offered.
   const fixable = allowed.length > 1 ? mismatch : undefined;
-  const copies = group.copies.map(({ id, clientId }) => explainAllocation(id, clientId, comparison, inputs));
+  const copies = group.copies.map((one) => explainAllocation(one, comparison, inputs));
   const movable = copies.filter(({ isFarByDesign }) => !isFarByDesign);
   const usedIds = movable.map(({ clientId }) => clientId);
   const stays = inputs.stays.filter((stay) => movable.some(({ allocationId }) => allocationId === stay.allocationId));
@@ -182,6 +199,13 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
   const gathering = { ...inputs, allowed, names, followsAnywhere };
   const spread = spreadsOverSides(ranking) && onlySide(ranking, gathering) === undefined;
   const { blocks = null } = group;
+  const { mode, hasKey, uneven } = group.rebalancing ?? {};
+  const evening = all.stays.find(
+    (one) => isRebalancing(one.goal) && group.copies.some(({ id }) => id === one.allocationId),
+  );
+  const gathered = gatheringNote(ranking, gathering) ?? null;
+  // A gathered group that has not opted in gets one fix.
+  const note = (gathered && !mode ? undefined : rebalancingNote(ranking, evening?.reason, gathering)) ?? null;
   // Another warning has the commands for a group with several policies.
   const isOutdated = blocks === "mixed" && group.policies.length === 1;
   return {
@@ -199,8 +223,12 @@ function explainGroup(ranking: GroupRanking, inputs: ExplanationInputs): GroupEx
     ],
     ...outlook,
     moveNotes: outlook.moveNotes.concat(idleSpreadNote(ranking, gathering) ?? []),
-    gatheringNote: gatheringNote(ranking, gathering) ?? null,
-    crowdingNote: crowdingNote(ranking, gathering) ?? null,
+    gatheringNote: gathered,
+    rebalances: mode ?? null,
+    asksToRebalance: mode !== undefined && hasKey === true,
+    isUneven: uneven !== undefined,
+    rebalancingNote: note,
+    crowdingNote: uneven !== undefined && uneven.attribute === undefined ? note : null,
     blocks,
     renderCommand: isOutdated ? renderCommand(ranking, { spread }, inputs) : null,
     uncheckedServices: group.uncheckedServices ?? [],
@@ -233,10 +261,9 @@ function rankAmong(
 }
 
 function explainAllocation(
-  allocationId: string,
-  clientId: string,
+  { id: allocationId, clientId, datacenter }: RankedGroup["copies"][number],
   comparison: Comparison,
-  { warned, stays, failedJobs }: ExplanationInputs,
+  { warned, stays, failedJobs, sites }: ExplanationInputs,
 ): AllocationExplanation {
   const { ranking, names, decision, ownRanks, isMismatched } = comparison;
   const own = ranking.clients.find(({ id }) => id === clientId);
@@ -260,6 +287,7 @@ function explainAllocation(
     clientId,
     node,
     clientName: own?.name ?? null,
+    zone: sites?.of(node ?? "")?.zone ?? datacenter ?? null,
     fault,
     rank: own?.rank ?? null,
     isBorrowed: own?.isBorrowed === true,

@@ -2,16 +2,25 @@
 import { isDeepStrictEqual } from "node:util";
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
+import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
-import { isGood, RANK, rankKey, sideKey } from "../ranks/rank.js";
-import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { isGood, isRankOrSide, RANK, type RankedClient, rankKey, type Side, sideKey } from "../ranks/rank.js";
+import {
+  NO_POLICY,
+  policiesOf,
+  reasonNotToFollow,
+  reasonNotToRebalance,
+  rebalanceModeOf,
+} from "../follow/follow-rules.js";
+import { findUnevenness } from "../follow/rebalance/unevenness.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
 import { failedUpdate, type JobState } from "../moves/failed-update.js";
@@ -32,6 +41,10 @@ export interface RankedJobReaderDeps {
   health: HealthReader;
   dependents: Pick<DependentJobs, "obstacles">;
 }
+
+const CLIENT_ID = "${node.unique.id}";
+const DATACENTER = "${node.datacenter}";
+const MAX_CONCURRENT_READS = 4;
 
 const poolOf = ({ pool }: MovableJob) => pool || "default";
 
@@ -61,22 +74,27 @@ export class RankedJobReader {
     for (const [groupName, group] of job.groups) {
       const policies = policiesOf(group);
       const hasOptedIn = group.followsRanks || group.isDryRun;
-      const wantsMoves = hasOptedIn && job.isService;
+      const mode = rebalanceModeOf(group);
+      const wantsMoves = (hasOptedIn || mode !== undefined) && job.isService;
       // All obstacles are named at once, so that one deployment can remove them.
       const risks = wantsMoves ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
       const obstacle = reasonNotToFollow(job, group) ?? risks[0];
-      const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, obstacle));
+      const againstRebalancing = reasonNotToRebalance(job, group) ?? risks[0];
+      const named = hasOptedIn && policies.length > 0 ? obstacle : againstRebalancing;
+      const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, named));
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
       const members = judged
         .filter(({ isLive }) => isLive)
         .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
       const { services } = group;
+      const mayBeUneven =
+        isJudged && group.count > 1 && members.length === group.count && !deploying.includes(groupName);
       const ranked = {
         name: groupName,
         policies,
         ...omitUndefined({
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
-          callerWarning: obstacle === undefined ? callerWarning(members) : undefined,
+          callerWarning: wantsMoves && named === undefined ? callerWarning(members) : undefined,
           canaries: canaries?.get(groupName),
           blocks: renderedBlocksOf(group),
         }),
@@ -91,21 +109,27 @@ export class RankedJobReader {
         isDeploying: deploying.includes(groupName),
         ...(group.isDryRun && { isDryRun: true }),
         crossesDatacenters: group.crossesDatacenters,
+        keepsDatacenter: group.keepsDatacenter,
         usesNomadRegistry: services.some(({ provider }) => provider === "nomad"),
         uncheckedServices: isJudged ? uncheckedServices(services) : [],
         hasSideSpread: hasSideSpread(group),
         ownRules: ownRulesOf(group),
         canCancelRanks: canCancelRanks(group),
-        requirements: policies.length === 0 ? [] : await this.#judge(requirements.get(groupName) ?? []),
+        requirements: policies.length === 0 && !mayBeUneven ? [] : await this.#judge(requirements.get(groupName) ?? []),
         copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
       };
       if (isJudged && policies.length > 0) ranked.warnings.push(...(await this.#limitWarnings(job, group, ranked)));
-      groups.push(ranked);
+      const rebalancing = {
+        hasKey: group.hasRebalanceKey,
+        ...omitUndefined({ mode, obstacle: againstRebalancing && stayText(againstRebalancing, Date.now()) }),
+      };
+      const { uneven, copies = ranked.copies } =
+        mayBeUneven && policies.length < 2 ? await this.#balance(job, group, ranked, live) : {};
+      groups.push({ ...ranked, copies, rebalancing: { ...rebalancing, ...omitUndefined({ uneven }) } });
     }
     const rankings = [];
     for (const policy of new Set(groups.flatMap(({ policies }) => policies))) {
-      const clients = await cached(this.#ranksByPolicy, policy, () => readClientRanks(steering, policy));
-      rankings.push({ policy, clients });
+      rankings.push({ policy, clients: await this.#ranks(policy) });
     }
     const { isParent, datacenters, crossesDatacenters } = job;
     return {
@@ -129,18 +153,70 @@ export class RankedJobReader {
 
   async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {
     if (group.distinctProperties.length === 0) return [];
-    const { steering } = this.deps;
-    // A client without a rank can take an allocation too.
-    const listed = await (this.#allClients ??= steering.clients());
-    const clients = listed.map((one) => ({ ...one, isSchedulable: one.isReady && one.isEligible, rank: RANK.noData }));
-    const allowed = allowedClients({ job: { ...job, pool: poolOf(job) }, group: ranked, clients });
-    const read = (id: string) =>
-      cached(this.#clientsById, id, () => undefinedOnError("not-found", steering.client(id)));
+    const { allowed } = await this.#clientsFor(job, ranked);
     return propertyLimitWarnings(job, group, {
       allowedIds: allowed.map(({ id }) => id),
-      propertyOf: async (id, attribute) => (await read(id))?.properties.get(attribute),
+      propertyOf: async (id, attribute) => (await this.#client(id))?.properties.get(attribute),
       excludedBy: (filter) => this.#excludedBy(filter),
     });
+  }
+
+  /** Applies the leader's rule to the group, but knows nothing of the nodes' health. */
+  async #balance(job: MovableJob, group: MovableGroup, ranked: RankedGroup, live: readonly GroupAllocation[]) {
+    const { listed, allowed } = await this.#clientsFor(job, ranked);
+    const [policy = NO_POLICY] = ranked.policies;
+    const ranks = new Map((policy === NO_POLICY ? [] : await this.#ranks(policy)).map((one) => [one.id, one]));
+    const clients = new Map(listed.map((one) => [one.id, rankedClientOf(one, policy, ranks.get(one.id))]));
+    const used = ranked.copies.flatMap(({ clientId }) => clients.get(clientId) ?? []);
+    const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
+    const copies = ranked.copies.map((one) => ({
+      ...one,
+      ...omitUndefined({ datacenter: spansDatacenters ? clients.get(one.clientId)?.datacenter : undefined }),
+    }));
+    const valuesOf = await this.#valuesOf(group, [...allowed, ...used], live);
+    const layout = { group, policy, used, avoided: new Set<string>(), valuesOf };
+    const targets = allowed.flatMap(({ id }) => clients.get(id) ?? []);
+    return { copies, uneven: findUnevenness(layout, job, { live, valuesOf }, targets) };
+  }
+
+  /** Nomad's list has no metadata, so each client is read if one of the group's own blocks needs more than the list. */
+  async #valuesOf(
+    group: MovableGroup,
+    clients: readonly Pick<ListedClient, "id" | "datacenter">[],
+    live: readonly GroupAllocation[],
+  ) {
+    const byId = new Map<string, ReadonlyMap<string, string> | undefined>(
+      clients.map(({ id, datacenter }) => [
+        id,
+        new Map([
+          [CLIENT_ID, id],
+          [DATACENTER, datacenter],
+        ]),
+      ]),
+    );
+    const blocks = [...group.spreads, ...group.affinities, ...group.distinctProperties];
+    if (blocks.some(({ attribute }) => ![CLIENT_ID, DATACENTER].includes(attribute) && !isRankOrSide(attribute))) {
+      const ids = new Set([...byId.keys(), ...live.map(({ clientId }) => clientId)]);
+      await forEachConcurrently([...ids], MAX_CONCURRENT_READS, async (id) => {
+        byId.set(id, (await this.#client(id))?.properties);
+      });
+    }
+    return (id: string) => (attribute: string) => byId.get(id)?.get(attribute);
+  }
+
+  /** A client without a rank can take an allocation too. */
+  async #clientsFor(job: MovableJob, group: RankedGroup) {
+    const all = await (this.#allClients ??= this.deps.steering.clients());
+    const listed = all.map((one) => ({ ...one, isSchedulable: one.isReady && one.isEligible, rank: RANK.noData }));
+    return { listed, allowed: allowedClients({ job: { ...job, pool: poolOf(job) }, group, clients: listed }) };
+  }
+
+  #client(id: string): Promise<NomadClient | undefined> {
+    return cached(this.#clientsById, id, () => undefinedOnError("not-found", this.deps.steering.client(id)));
+  }
+
+  #ranks(policy: string): Promise<ClientRank[]> {
+    return cached(this.#ranksByPolicy, policy, () => readClientRanks(this.deps.steering, policy));
   }
 
   async #judge(requirements: readonly NodeRequirement[]): Promise<RankedGroup["requirements"]> {
@@ -162,6 +238,12 @@ export class RankedJobReader {
       }),
     );
   }
+}
+
+function rankedClientOf(client: ClientRank, policy: string, ranked: ClientRank | undefined): RankedClient {
+  const ranks = new Map(ranked && [[policy, ranked.isBorrowed ? RANK.noData : ranked.rank]]);
+  const sides = new Map<string, Side>(isGood(ranks.get(policy)) ? [[policy, ranked?.isFar ? "far" : "near"]] : []);
+  return { ...client, node: undefined, ranks, confirmedSides: sides };
 }
 
 function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {

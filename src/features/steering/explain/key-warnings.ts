@@ -9,13 +9,15 @@ import {
   LEAVE_DATA_META_KEY,
   MAY_RESTART_META_KEY,
   MIN_HEALTHY_META_KEY,
+  REBALANCE_META_KEY,
 } from "../../../agents/nomad/steering/move-keys.js";
 import * as json from "../../../base/json/json-fields.js";
 import { nearestName } from "../../../base/text/nearest-name.js";
 
 type Level = "job" | "group" | "task";
 
-const OPT_INS = [FOLLOW_META_KEY, LEAVE_BAD_HOSTS_META_KEY, CROSS_DATACENTERS_META_KEY];
+const MODES = [FOLLOW_META_KEY, REBALANCE_META_KEY];
+const OPT_INS = [...MODES, LEAVE_BAD_HOSTS_META_KEY, CROSS_DATACENTERS_META_KEY];
 const SWITCHES = [...OPT_INS, LEAVE_DATA_META_KEY, MAY_RESTART_META_KEY];
 const MOVE_KEYS = [...SWITCHES, MIN_HEALTHY_META_KEY];
 const JOB_KEYS = [BANDWIDTH_META_KEY, POLICY_META_KEY, `${POLICY_META_KEY}_sha256`];
@@ -33,7 +35,8 @@ export function keyWarnings(document: json.JsonObject, groupName: string): strin
   if (group === undefined) return [];
   const warningsOf = (meta: typeof job.meta, level: Level, place = `the ${level}'s meta`) =>
     [...meta].flatMap(([key, value]) => {
-      const advice = adviceFor(key, value, level, job.meta.get(key));
+      const inherited = key === REBALANCE_META_KEY ? job.meta.get(FOLLOW_META_KEY) : undefined;
+      const advice = adviceFor(key, value, level, job.meta.get(key) ?? inherited);
       return advice === undefined ? [] : `The key ${key} in ${place} ${advice}`;
     });
   return [
@@ -48,7 +51,7 @@ function adviceFor(key: string, value: string, level: Level, valueInJob: string 
   if (JOB_KEYS.includes(key)) return belongsIn("job");
   if (key === MIN_HEALTHY_META_KEY) return belongsIn("group");
   if (!SWITCHES.includes(key)) return spellingAdvice(key);
-  const isMode = (one: string | undefined) => key === FOLLOW_META_KEY && (one === "true" || one === DRY_RUN);
+  const isMode = (one: string | undefined) => MODES.includes(key) && (one === "true" || one === DRY_RUN);
   if (level === "group" && isMode(value) && valueInJob === DRY_RUN)
     return value === DRY_RUN
       ? undefined
@@ -59,7 +62,7 @@ function adviceFor(key: string, value: string, level: Level, valueInJob: string 
     return 'has no effect. Set it to "true" in the job\'s meta, and to "false" in each group that must not have it.';
   if (level === "task") return belongsIn("group");
   if (value === "true" || value === "false" || isMode(value)) return undefined;
-  return `counts as "false". Write exactly ${key === FOLLOW_META_KEY ? `"true", "${DRY_RUN}"` : '"true"'} or "false".`;
+  return `counts as "false". Write exactly ${MODES.includes(key) ? `"true", "${DRY_RUN}"` : '"true"'} or "false".`;
 }
 
 /** Returns undefined for a key that is probably meant for another program. */

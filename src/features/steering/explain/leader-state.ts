@@ -6,7 +6,7 @@ import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { pauseAfterFailure } from "../follow/timing-rules.js";
-import { type AllocationMove, type Ledger, parseLedger } from "../ledger.js";
+import { type AllocationMove, isRebalancing, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 
@@ -17,15 +17,15 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
   const stored = documents.find(({ name }) => isLedgerKey(name));
   const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
-  // Only a leader that ranks keeps its reasons up to date.
+  const ledger = stored && lock ? parseLedger(stored.name, stored.value) : undefined;
+  // A leader without ranks keeps only its reasons for rebalancing up to date.
   const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
-  const ledger = stored && isRanked ? parseLedger(stored.name, stored.value) : undefined;
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
   const inputs = {
-    stays: ledger?.following?.stays ?? [],
+    stays: ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [],
     moves: movesIn(ledger),
     pauses: pauseTexts(documents, ledger, nowMs),
-    namespaces: isRanked ? parseLeaderReport(lock?.value).namespaces : undefined,
+    namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,
     targets: new Map(policies.map((policy) => [policy, statusOf(policy)?.targets ?? []])),
     failedJobs: new Map(failingClients.map(({ id, jobId }) => [id, jobId])),
     currentPolicies: policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem),

@@ -13,12 +13,13 @@ import {
   string,
   text,
 } from "../../../base/json/json-fields.js";
+import type { MoveMode } from "../../../agents/nomad/steering/move-keys.js";
 import { flag, type RecordOf } from "../../../base/fields.js";
 import { parseObject } from "../../../base/json/read-json.js";
 import type { RenderedBlocks } from "../follow/sides.js";
 import type { Rank } from "../ranks/rank.js";
 
-/** No policy can have this name. That matters because a sidecar of release 0.5 responds with its policies. */
+/** No policy can have this name. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
 
 export type ClientRank = RecordOf<typeof clientFields>;
@@ -29,9 +30,8 @@ const clientFields = {
   datacenter: string,
   isSchedulable: flag,
   rank: checked<Rank>("a rank", Number.isInteger),
-  /** A sidecar of release 0.10 omits this field. */
   isBorrowed: optional(boolean),
-  /** True if the client shows the side `far`. A sidecar of release 0.11 omits this field. */
+  /** True if the client shows the side `far`. */
   isFar: optional(boolean),
 };
 
@@ -40,6 +40,18 @@ const requirementFields = {
   constraint: optional(object({ attribute: string, operator: string, value: string })),
   /** The clients that do not meet the requirement. Absent if it cannot be judged. */
   excludedIds: optional(array(text)),
+};
+
+const unevenEnd = object({ clientId: text, value: optional(string), count });
+const rebalancingFields = {
+  /** Absent if the group is not rebalanced. */
+  mode: optional(checked<MoveMode>("a mode", (mode) => typeof mode === "string")),
+  /** True if the job or the group sets ibrl_rebalance, to any value. */
+  hasKey: flag,
+  /** What keeps the group from being rebalanced, whether or not it has opted in. */
+  obstacle: optional(string),
+  /** A move that would even the group out (follow/rebalance/unevenness.ts). */
+  uneven: optional(object({ attribute: optional(string), from: unevenEnd, to: unevenEnd })),
 };
 
 export type RankedGroup = RecordOf<typeof groupFields>;
@@ -52,31 +64,32 @@ const groupFields = {
   requirements: arrayOrEmpty(object(requirementFields)),
   /** Present while a deployment of the group is not promoted. */
   canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
-  copies: array(object({ id: text, clientId: text })),
-  /** A sidecar of release 0.8 omits this field and the following ones. Only a running service has a count. */
+  /** An allocation has its datacenter if the group may use several. */
+  copies: array(object({ id: text, clientId: text, datacenter: optional(string) })),
+  /** Only a running service has a count. */
   count: optional(count),
   problems: arrayOrEmpty(text),
   hasUnreadChecks: flag,
   canCancelRanks: flag,
-  /** A sidecar of release 0.9 omits the warnings, and the job's `hasOptedIn` and `isDeploying`. */
   warnings: optional(array(text)),
   /** Present if the group's callers could not do without one of its allocations. */
   callerWarning: optional(string),
-  /** A sidecar of release 0.10 omits the following fields. The job's `hasOptedIn` and `crossesDatacenters` then apply. */
   hasOptedIn: optional(boolean),
-  crossesDatacenters: optional(boolean),
+  crossesDatacenters: flag,
+  keepsDatacenter: optional(boolean),
   usesNomadRegistry: optional(boolean),
-  /** A sidecar of release 0.11 omits the following fields. */
   hasSideSpread: optional(boolean),
   uncheckedServices: optional(array(string)),
   /** Present if the group's moves for a rank are only recorded. */
   isDryRun: optional(boolean),
-  /** Absent if no affinity names a rank, or if a sidecar of release 0.12 read the job. */
+  /** Absent if no affinity names a rank. */
   blocks: optional(checked<RenderedBlocks>("a name", (name) => typeof name === "string")),
   /** True if the job has constraints that `requirements` leaves out, as in the web UI. */
   hasUnreadConstraints: optional(boolean),
   /** True if an active deployment covers the group. If a sidecar of release 0.13 read the job, the job's field applies. */
   isDeploying: optional(boolean),
+  /** Absent if a sidecar of release 0.13 read the job. */
+  rebalancing: optional(object(rebalancingFields)),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;
@@ -84,10 +97,8 @@ const jobFields = {
   namespace: text,
   jobId: text,
   isParent: flag,
-  /** A sidecar of release 0.6 omits the datacenters. */
-  datacenters: optional(array(string)),
-  /** A sidecar of release 0.7 omits the pool, and each group's requirements and canaries. */
-  pool: optional(string),
+  datacenters: array(string),
+  pool: string,
   crossesDatacenters: flag,
   hasOptedIn: optional(boolean),
   isDeploying: optional(boolean),

@@ -66,7 +66,7 @@ export function hasReached(goal: Goal, measures: readonly Measure[], from: Ranke
 }
 
 /** Returns true if a client that runs so many of a group is crowded, provided that an equally good one runs none. */
-export function isCrowded(onClient: number, count: number): boolean {
+function isCrowded(onClient: number, count: number): boolean {
   return onClient >= 2 && onClient * 2 >= count;
 }
 

@@ -10,7 +10,7 @@ import { policyOfAttribute, RANK } from "../ranks/rank.js";
 import type { RankedAllocation } from "./follow-rules.js";
 import { isRankBonus, ownSpreadsOf } from "./sides.js";
 
-export type Spread = MovableGroup["spreads"][number];
+type Spread = MovableGroup["spreads"][number];
 
 export interface JobLayout {
   /** The live allocations of all groups. */
@@ -58,7 +58,7 @@ export function canCancelRanks({ affinities }: MovableGroup): boolean {
  * a faulty node.
  */
 export function createRuleCheck(
-  { allocation, group, isOnFaultyNode }: RankedAllocation,
+  { allocation, group, isOnFaultyNode }: Pick<RankedAllocation, "allocation" | "group" | "isOnFaultyNode">,
   { live, valuesOf }: JobLayout,
 ): (target: string) => string | undefined {
   const propertyOf = (id: string, attribute: string) => valuesOf(id)(attribute);

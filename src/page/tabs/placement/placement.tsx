@@ -34,7 +34,7 @@ export function Placement() {
       <LeaderReport />
       <p class="limits">
         {placement?.scope === "following" && (
-          <Sentence text='Only jobs with `ibrl_follow_ranks = "true"` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. ' />
+          <Sentence text="Only jobs with `ibrl_follow_ranks` or `ibrl_rebalance` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. " />
         )}
         {placement?.picture?.target !== undefined &&
           "If the database's host has no sidecar, round trips are measured to the nodes in its zone instead. "}
@@ -44,7 +44,14 @@ export function Placement() {
   );
 }
 
-function Overview({ policies, scope, gaps, picture, wanted }: PagePlacement & { wanted: string | undefined }) {
+function Overview({
+  policies,
+  rebalanced,
+  scope,
+  gaps,
+  picture,
+  wanted,
+}: PagePlacement & { wanted: string | undefined }) {
   // The server responds to an unknown name with its first policy.
   if (wanted !== undefined && wanted !== picture?.policy)
     return (
@@ -59,6 +66,7 @@ function Overview({ policies, scope, gaps, picture, wanted }: PagePlacement & { 
       />
       {picture !== undefined && <Zones {...picture} />}
       {picture !== undefined && <Reasons {...picture} />}
+      <Lines title="Rebalanced jobs" lines={rebalanced.map(sharedLine)} />
       <Lines title="Not shown" lines={gaps} />
       {(picture === undefined || (picture.groups === 0 && scope !== "none")) && <FirstSteps />}
     </>

@@ -9,6 +9,8 @@ export interface PagePlacement {
   scope: "all" | "following" | "none";
   /** Sentences that name what could not be read. */
   gaps: string[];
+  /** Where each rebalanced group runs, and what the leader will do. It does not depend on the chosen policy. */
+  rebalanced: { labels: string[]; reason: string }[];
   picture?: PolicyPicture;
 }
 

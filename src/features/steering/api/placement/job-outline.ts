@@ -3,7 +3,7 @@ import { type NodeRequirement, requirementsByGroup } from "../../../../agents/no
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
-import { policiesOf, reasonNotToFollow } from "../../follow/follow-rules.js";
+import { policiesOf, reasonNotToFollow, reasonNotToRebalance, rebalanceModeOf } from "../../follow/follow-rules.js";
 import { ownRulesOf } from "../../follow/own-rules.js";
 import { hasSideSpread, renderedBlocksOf } from "../../follow/sides.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
@@ -17,12 +17,13 @@ const PUBLIC_OBSTACLES: readonly GroupObstacle["code"][] = [
   "group-too-small",
 ];
 
-/** Returns the job without allocations and ranks, or undefined if it names no policy. */
+/** Returns the job without allocations and ranks, or undefined if it names no policy and is not rebalanced. */
 export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined {
   const { namespace, jobId, isParent, datacenters, pool, crossesDatacenters } = job;
   const requirements = requirementsByGroup(job.document);
   const groups = [...job.groups].map(([name, group]) => {
     const obstacle = reasonNotToFollow(job, group);
+    const againstRebalancing = reasonNotToRebalance(job, group);
     const required = requirements.get(name) ?? [];
     return {
       name,
@@ -30,6 +31,14 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       ...(obstacle && { reasonNotToFollow: obstacleText(obstacle, nowMs) }),
       ...(job.isService && { count: group.count }),
       crossesDatacenters: group.crossesDatacenters,
+      keepsDatacenter: group.keepsDatacenter,
+      rebalancing: {
+        hasKey: group.hasRebalanceKey,
+        ...omitUndefined({
+          mode: rebalanceModeOf(group),
+          obstacle: againstRebalancing && obstacleText(againstRebalancing, nowMs),
+        }),
+      },
       hasSideSpread: hasSideSpread(group),
       ...omitUndefined({ blocks: renderedBlocksOf(group) }),
       hasUnreadConstraints: required.some((one) => !isOnRank(one) && !one.isImplicit),
@@ -44,7 +53,7 @@ export function outlineOf(job: MovableJob, nowMs: number): RankedJob | undefined
       canCancelRanks: false,
     };
   });
-  if (groups.every(({ policies }) => policies.length === 0)) return undefined;
+  if (groups.every(({ policies, rebalancing }) => policies.length === 0 && !rebalancing.mode)) return undefined;
   return { namespace, jobId, isParent, datacenters, pool: pool || "default", crossesDatacenters, groups, rankings: [] };
 }
 

@@ -7,6 +7,7 @@ import { undefinedOnError } from "../../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../../base/for-each-concurrently.js";
 import { NomadError } from "../../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
+import { hasMoveMode } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";
 import type { NomadUserJobs } from "../../../../agents/nomad/user-jobs.js";
 import type { Clock } from "../../../../runtime/clock.js";
@@ -27,7 +28,7 @@ export interface NomadCacheDeps {
 }
 
 export interface KnownJobs {
-  /** The jobs that name a policy. Undefined if Nomad did not list the jobs. */
+  /** The jobs that name a policy or are rebalanced. Undefined if Nomad did not list the jobs. */
   jobs: RankedJob[] | undefined;
   /** The number of jobs whose present version has not been read. */
   unread: number;
@@ -110,8 +111,7 @@ export class NomadCache {
     cached.error = job instanceof NomadError ? job : undefined;
     if (job instanceof NomadError) return;
     cached.readIndex = cached.index;
-    cached.outline =
-      job && (scope === "all" || job.followsRanks || job.isDryRun) ? outlineOf(job, clock.nowMs()) : undefined;
+    cached.outline = job && (scope === "all" || hasMoveMode(job)) ? outlineOf(job, clock.nowMs()) : undefined;
   }
 }
 

@@ -54,8 +54,11 @@ export function pictureOf(input: PictureInput): PolicyPicture {
   const groups = jobs === undefined ? groupsInLedger(input) : groupsOf(jobs, input);
   const stays = groups.flatMap(({ label, reasons }) => reasons.map((reason) => ({ label, reason })));
   const explained = groups.flatMap(({ label, explanation: group }) => (group ? { label, group } : []));
+  // The rebalanced groups have a list of their own.
   const advice = groups.flatMap(({ label, explanation, reasons }) =>
-    explanation ? adviceLines(explanation, reasons).map((reason) => ({ label, reason })) : [],
+    explanation
+      ? adviceLines({ ...explanation, rebalancingNote: null }, reasons).map((reason) => ({ label, reason }))
+      : [],
   );
   return {
     policy,

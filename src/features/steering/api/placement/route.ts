@@ -19,6 +19,7 @@ import type { PagePlacement } from "./fields.js";
 import { jobGaps, nomadGap, targetGaps, workloadGaps } from "./gaps.js";
 import { type KnownJobs, NomadCache, type NomadCacheDeps } from "./nomad-cache.js";
 import { pictureOf } from "./picture.js";
+import { rebalancedGroups } from "./rebalanced.js";
 
 export interface PlacementRouteDeps extends NomadCacheDeps {
   stored: Pick<StoredRecords, "policies" | "policy" | "policyBytes" | "eligibility">;
@@ -34,6 +35,7 @@ interface Snapshot {
   documents: StoredDocument[];
   known: KnownJobs;
   policies: string[];
+  rebalanced: PagePlacement["rebalanced"];
   drawn: Map<string, Pick<PagePlacement, "picture" | "gaps">>;
 }
 
@@ -65,13 +67,13 @@ export class PlacementReader {
       signal?.throwIfAborted();
       if (this.#snapshot === undefined || this.deps.clock.monoMs() >= this.#snapshot.expiresAtMs)
         this.#snapshot = await this.#readSnapshot();
-      const { policies, known, drawn } = this.#snapshot;
+      const { policies, rebalanced, known, drawn } = this.#snapshot;
       const scope = known.jobs === undefined ? "none" : this.deps.scope;
       const policy = policies.includes(wanted) ? wanted : policies[0];
-      if (policy === undefined) return { policies, scope, gaps: jobGaps(known) };
+      if (policy === undefined) return { policies, rebalanced, scope, gaps: jobGaps(known) };
       const result = drawn.get(policy) ?? (await this.#draw(policy, this.#snapshot));
       drawn.set(policy, result);
-      return { policies, scope, ...result };
+      return { policies, rebalanced, scope, ...result };
     });
   }
 
@@ -80,7 +82,9 @@ export class PlacementReader {
     const known = await this.#nomad.jobs();
     const documents = await stored.eligibility();
     const nodes = (await this.deps.nodes()).filter(({ trust }) => hasVisibleValues(trust));
-    const { statusOf, inputs } = leaderStateOf(documents, [], clock.nowMs());
+    const leader = leaderStateOf(documents, [], clock.nowMs());
+    const { statusOf, inputs } = leader;
+    const rebalanced = rebalancedGroups(known.jobs ?? [], nodes, leader);
     const used = new Set(known.jobs?.flatMap(policiesIn));
     // A visitor most likely looks for a policy with jobs, and then for one with a database.
     const interest = (name: string) =>
@@ -89,7 +93,7 @@ export class PlacementReader {
     const policies = [...names].sort().sort((a, b) => interest(b) - interest(a));
     await this.#policies.close(policies);
     const expiresAtMs = clock.monoMs() + Math.max(MIN_TTL_MS, TTL_PER_NODE_MS * nodes.length);
-    return { expiresAtMs, nodes, documents, known, policies, drawn: new Map() };
+    return { expiresAtMs, nodes, documents, known, policies, rebalanced, drawn: new Map() };
   }
 
   async #draw(policy: string, { nodes, documents, known }: Snapshot) {

@@ -86,10 +86,10 @@ describe("jobExplanationText", () => {
       "All 2 good nodes that the job may use have the same rank, so none of them is preferred.",
       "Running allocations are moved to better-ranked nodes within their datacenter.",
       "",
-      "ALLOCATION  NODE     RANK",
-      "api-0       node-1   1 (best)",
-      "api-2       nomad-5  5 (no data)",
-      "api-1       node-4   6 (poor)",
+      "ALLOCATION  NODE     RANK         ZONE",
+      "api-0       node-1   1 (best)     dc1",
+      "api-2       nomad-5  5 (no data)  dc1",
+      "api-1       node-4   6 (poor)     dc1",
       "",
       "nomad-5 is worse than node-1, node-2 (rank 1): it has no sidecar",
       "node-4 is worse than node-1, node-2 (rank 1): it loses packets",
@@ -207,11 +207,16 @@ describe("jobExplanationText", () => {
     expect(await explained([1, 1, 2], {}, true, { ranks, fields })).not.toContain("ibrl_cross");
   });
 
+  test("needs no second key for a policy with a target", async () => {
+    const targets = new Map([["near", [{ selector: "db", places: [], warnings: [] }]]]);
+    expect(await explained([1, 4, 5], {}, true, { targets })).not.toContain("datacenter");
+  });
+
   test("compares no datacenters if the policy has that tag", async () => {
     const decisions = new Map([
       ["near", await decideOver([], { spawn: evaluator({ tags: ["ibrl:rank-by-datacenter"] }) })],
     ]);
-    expect(await explained([1, 1, 1], {}, true, { ranks, decisions })).not.toMatch(/worse than|ibrl[_:]/);
+    expect(await explained([1, 1, 1], {}, true, { ranks, decisions })).not.toMatch(/worse than|ibrl(:|_cross)/);
   });
 
   test.each<{ reason: string; onNodes: number[]; group: object; followsRanks: boolean }>([

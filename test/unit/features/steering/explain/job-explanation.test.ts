@@ -137,9 +137,9 @@ test("explainJob says which ranks are borrowed, and that nothing moves for them"
   const text = await explained({ onNodes: [3, 4, 1], borrowers: [1, 2, 4] });
   expect(text).toContain(
     [
-      "alloc-2     node-1  1 (best, provisional)",
-      "alloc-0     node-3  3 (third choice)",
-      "alloc-1     node-4  3 (third choice, provisional)",
+      "alloc-2     node-1  1 (best, provisional)          east",
+      "alloc-0     node-3  3 (third choice)               west",
+      "alloc-1     node-4  3 (third choice, provisional)  north",
       "",
       "A new client has a provisional rank until its sidecar has measured the network.",
       "node-3 is worse than node-1, node-2 (rank 1, provisional)",
@@ -157,10 +157,10 @@ describe("explainJob, if the ranks do not fit the group", () => {
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "The job has opted in to automatic moves, but the ranks do not match the nodes that the job may use.",
       "",
-      "ALLOCATION  NODE    RANK",
-      "alloc-2     node-3  3 (third choice)",
-      "alloc-0     node-5  4 (fourth choice)",
-      "alloc-1     node-5  4 (fourth choice)",
+      "ALLOCATION  NODE    RANK               ZONE",
+      "alloc-2     node-3  3 (third choice)   west",
+      "alloc-0     node-5  4 (fourth choice)  north",
+      "alloc-1     node-5  4 (fourth choice)  north",
       "",
       "node-5 is worse than node-3, node-4 (rank 3): latency 90 ms instead of 60 ms",
       "",
@@ -322,7 +322,7 @@ describe("both forms of cluster explain, before a failover", () => {
     {
       group: { Meta: { ibrl_cross_datacenters: "false" } },
       follows: "in its datacenter",
-      says: "the group's meta turns",
+      says: "ibrl_cross_datacenters is turned off",
     },
     { group: served("nomad"), onNodes: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
     { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
@@ -468,7 +468,7 @@ describe("a gathered group", () => {
       group: { Spreads: SPREAD.Spreads },
       note: /First replace the job's affinity and spread blocks, which come from different versions or options of `policy render`. IBRL moves/,
     },
-    { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*alloc stop/ },
+    { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*ibrl_rebalance/ },
     { onNodes: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
     expect(await explained({ ...ZONED, ...setting })).toMatch(note);
@@ -566,22 +566,20 @@ describe("a crowded client", () => {
   test.each<Setting & { note: RegExp }>([
     {
       onNodes: [3, 1, 1, 4],
-      note: /^node-1 runs 2 of the group's 4 .* node-2 is equally good.*`nomad alloc stop alloc-1`/,
+      note: /^node-1 runs 2 of the group's 4 .* node-2 is equally good and runs none\. The placement leader/,
     },
-    { onNodes: [3, 3, 3, 1, 1, 1], group: SPREAD, note: /^node-1 and node-3 each run 3 of the group's 6 allocations/ },
+    { onNodes: [3, 3, 3, 1, 1, 1], group: SPREAD, note: /^node-3 runs 3 of the group's 6 allocations/ },
     { onNodes: [5, 5, 1, 2], group: SPREAD, note: /^node-5 runs 2 .* node-3 is equally good/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
     expect(await noteOf(setting)).toMatch(note);
   });
 
   test.each<Setting>([
-    { onNodes: [1, 1, 3] },
     { onNodes: [1, 1, 3, 4, 5] },
     { onNodes: [1, 1, 2, 2] },
     { onNodes: [5, 5, 1, 2] },
     { onNodes: [1, 1, 3, 4], group: { Count: 6 } },
-    { onNodes: [1, 1, 3, 4], warned: new Map([["node-2", "it loses packets"]]) },
-    { onNodes: [1, 1, 3, 4], nodes: CLIENTS.map(({ Name }) => ({ name: Name, alive: Name !== "node-2" }) as NodeView) },
+    { onNodes: [1, 1, 3, 4], down: [2] },
     { onNodes: [1, 1, 3, 4], ranks: [6, 6, 1, 1, 3, 1] },
     { onNodes: [1, 1, 3, 4], ranks: [1, 6, 3, 3, 4, 1], group: SPREAD },
     { onNodes: [1, 1, 3, 4], group: ON_WORKERS.group, failing: { worker: [2] } },
@@ -595,6 +593,63 @@ describe("a crowded client", () => {
       expect(await form({ ...ZONED, onNodes: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } })).toContain(
         "Note: node-1 runs 2",
       );
+  });
+});
+
+describe("a job with its own spread and no policy", () => {
+  const group = { Count: 4, Affinities: null, Spreads: [{ Attribute: "${node.datacenter}" }] };
+  const UNEVEN = { ...ZONED, onNodes: [1, 2, 2, 3], group, job: { Meta: { ibrl_rebalance: "true" } } };
+  const what =
+    "Note: The group is not spread over ${node.datacenter} as its job asks: east has 3 of the group's 4 allocations, and north has none.";
+
+  test("shows each allocation's zone, what is uneven, and the leader's reason", async () => {
+    const stays = [
+      { allocationId: "alloc-1", goal: "spread", code: "draining", reason: "It waits for node-3." } as const,
+    ];
+    expect((await explained({ ...UNEVEN, stays })).split("\n")).toEqual([
+      "Job api, group web: it does not use a placement policy.",
+      "",
+      "ALLOCATION  NODE    ZONE",
+      "alloc-0     node-1  east",
+      "alloc-1     node-2  east",
+      "alloc-2     node-2  east",
+      "alloc-3     node-3  west",
+      "",
+      `${what} It waits for node-3.`,
+    ]);
+    expect((await listed({ ...UNEVEN, stays })).split("\n")).toEqual([
+      "JOB  GROUP  BALANCE",
+      "api  web    uneven",
+      "",
+      `api: ${what} It waits for node-3.`,
+    ]);
+  });
+
+  test.each<Partial<Setting> & { says: string }>([
+    {
+      job: { Meta: {} },
+      says: `${what} To let IBRL even the group out, add ibrl_rebalance = "true" to the job's meta.`,
+    },
+    { group: { ...group, Meta: { ibrl_rebalance: "false" } }, says: `${what} ibrl_rebalance is turned off` },
+    { job: { Meta: { ibrl_rebalance: "dry-run" } }, says: "Dry run: `hypercore cluster faults" },
+    { job: { Meta: { ibrl_rebalance: "yes" } }, says: 'Write exactly "true", "dry-run" or "false"' },
+    { onNodes: [1, 2, 3, 4], says: "IBRL rebalances the group if it becomes uneven." },
+    { onNodes: [1, 2, 3, 3], down: [4, 5], says: "IBRL rebalances the group if it becomes uneven." },
+    {
+      onNodes: [1, 2, 3, 4],
+      group: { ...group, EphemeralDisk: { Sticky: true } },
+      says: "Note: IBRL does not rebalance the group. The group's ephemeral disk is sticky",
+    },
+    {
+      group: { ...group, Spreads: [{ Attribute: "${node.unique.id}" }] },
+      says: "node-2 has 2 of the group's 4 allocations, and node-4 has none",
+    },
+    {
+      group: { ...group, Spreads: [{ Attribute: "${node.unique.name}" }] },
+      says: "node-2 has 2 of the group's 4 allocations, and node-4 has none",
+    },
+  ])("says $says", async ({ says, ...setting }) => {
+    expect(await explained({ ...UNEVEN, ...setting })).toContain(says);
   });
 });
 

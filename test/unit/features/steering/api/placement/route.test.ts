@@ -134,12 +134,25 @@ describe("PlacementReader", () => {
     });
   });
 
-  test.each([
-    { hosts: [3, 3, 1, 2], far: [1, 2], says: "node-3 runs 2 of the group's 4 allocations" },
-    { hosts: [3, 4, 1], far: [], says: "with the output of `hypercore policy render near-db --no-spread`" },
-  ])("advises a group with the spread: $says", async ({ hosts, far, says }) => {
-    const { picture } = await setUp({ jobs: [{ id: "api", hosts, group: SPREAD }], far }).read();
+  test("advises a group with the spread if no client is far", async () => {
+    const { picture } = await setUp({ jobs: [{ id: "api", hosts: [3, 4, 1], group: SPREAD }], far: [] }).read();
+    const says = "with the output of `hypercore policy render near-db --no-spread`";
     expect(picture?.advice).toContainEqual({ labels: ["api"], reason: expect.stringContaining(says) as string });
+  });
+
+  test("lists the jobs that have asked to be rebalanced, and the following ones that are uneven", async () => {
+    const jobs = [
+      { id: "api", hosts: [3, 3, 3] },
+      { id: "cart", hosts: [3, 4, 4] },
+      { id: "web", hosts: [1, 2, 3, 4], follows: false, rebalance: "true", group: { Affinities: null, Spreads: null } },
+    ];
+    const stays = [{ allocationId: allocationId(0, 0), goal: "crowding", reason: "It waits for node-4." } as const];
+    const { rebalanced, picture } = await setUp({ jobs, ledger: { following: { attempts: [], stays } } }).read();
+    expect(rebalanced).toEqual([
+      { labels: ["api"], reason: "3 in west. It waits for node-4." },
+      { labels: ["web"], reason: "2 in east and 2 in west. No move is planned." },
+    ]);
+    expect(picture).toMatchObject({ groups: 2, stays: [], advice: [] });
   });
 
   test("warns a group with the spread of the clients in another region", async () => {
