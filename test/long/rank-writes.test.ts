@@ -24,7 +24,7 @@ const JOBS = ["ingress", "shop"];
 const INSTALL_FLAGS = `${CERTIFICATE_FLAGS} --notify-url-file url --exclude node-1`;
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl", "iptables");
-const { step } = scenario(whyNot, TIMEOUT_MS);
+const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
 
 class LabBeforeInstall extends OperatedLab {
   /** Nomad by itself gives a bad update to two clients, so `ingress` needs node-1 too. */
@@ -118,7 +118,7 @@ function jobStates() {
       const evaluations = await lab.readNomad<{ ID: string; TriggeredBy: string }[]>(`/v1/job/${job}/evaluations`);
       return {
         version: await versionOf(job),
-        revert: `nomad job revert -namespace=default ${job} ${Math.min(...running.map((one) => one.JobVersion))}`,
+        revert: `nomad job revert -namespace default ${job} ${Math.min(...running.map((one) => one.JobVersion))}`,
         running: running.map(({ ID, JobVersion }) => ({ ID, JobVersion })).sort((a, b) => a.ID.localeCompare(b.ID)),
         evaluations: evaluations.filter(({ TriggeredBy }) => TriggeredBy === "node-update").map(({ ID }) => ID),
       };
@@ -181,7 +181,7 @@ step("a first install refuses to give a held client its volumes, and works after
   }, SOON);
   report(refusal);
   expect(await lab.refusal(`install ${INSTALL_FLAGS}`)).toContain(
-    "To release node-3, run `nomad job revert -namespace=default shop 0`.",
+    "To release node-3, run `nomad job revert -namespace default shop 0`.",
   );
   expect(await volumes()).toEqual([]);
 
@@ -203,11 +203,9 @@ step("a new policy, a failover, a fault and an update of the install change neit
   const put = await lab.attempt("hypercore policy put near-stock --near stock");
   expect(put.code).toBe(1);
   expectBothReverts(put.stderr);
-  report(await lab.install("--set nomad-eligibility=on --set nomad-metadata=true"));
+  await lab.install("--set nomad-eligibility=on --set nomad-metadata=true");
 
   await lab.expectMessage(/^firing clients-held: .*ingress and shop/);
-  expectBothReverts(lab.messages().find((one) => one.startsWith("firing clients-held")) ?? "");
-  expectBothReverts(await lab.statusLine());
   await eventually(async () => {
     const ledger = await lab.run("consul kv get ibrl/v1/placement/dc1/eligibility");
     expect(ledger).toMatch(/"stays-eligible".*job revert/);
@@ -215,6 +213,13 @@ step("a new policy, a failover, a fault and an update of the install change neit
   await expectJobsUnchanged();
   expect([await lab.ranks("near-orders"), await lab.ranks("near-stock")]).toEqual([ranksBefore, "----"]);
   expect(await clientStates()).toEqual(Array<string>(4).fill("eligible rank"));
+});
+
+independentCase("the message and the status line name both jobs, their clients and their reverts", async () => {
+  for (const text of [lab.messages().find((one) => one.startsWith("firing clients-held")), await lab.statusLine()]) {
+    expectBothReverts(text ?? "");
+    expect(text).toMatch(/To release node-1, node-2, node-3 and node-4, run .*ingress.* To release node-3, run .*shop/);
+  }
 });
 
 step("each revert releases its job's clients, whose ranks are written within a minute", async () => {
@@ -231,6 +236,9 @@ step("each revert releases its job's clients, whose ranks are written within a m
   report("reverted shop");
   await eventually(async () => expect(await lab.ranks("near-stock")).toMatch(/^\d{4}$/), WITHIN_A_MINUTE);
   report("node-3 has its ranks");
+});
+
+independentCase("the failover, the fault and the measurements reach Nomad, and only one message was sent", async () => {
   await eventually(async () => expect(await lab.ranks("near-orders")).toMatch(/^5[2-4]1[69]$/), SOON);
   await eventually(
     async () =>
@@ -246,6 +254,7 @@ step("the uninstall stops IBRL and revokes its tokens, and leaves the held clien
   await makeBothStuck(rejectIngress, ["shop"]);
   const clientsBefore = await clientStates();
   const first = await lab.run("hypercore uninstall --purge --yes");
+  report(first.slice(0, first.indexOf("IBRL is stopped")));
   expectBothReverts(first.slice(first.indexOf("IBRL is stopped")));
   await sleep(EVALUATED_AFTER_MS);
   await expectJobsUnchanged();

@@ -145,7 +145,7 @@ async function carryOut(
     changed: outcome.hasUploaded || !isDeepStrictEqual(after, before),
   };
   for (const { name, reason } of outcome.leftOut) output.log(`${name} ${reason}, and was left out.`);
-  for (const hold of outcome.holds) output.note(`warning: ${printable(holdText(hold))}`);
+  if (outcome.holds.length > 0) output.note(`warning: ${printable(holdText(outcome.holds))}`);
   if (outcome.problems.length > 0) {
     output.note(problemsText(outcome.problems, result.clients));
     const revert = outcome.isFailedUpdate

@@ -125,7 +125,7 @@ export class NodeMetadataWriter {
     const holds = await holdsOn(nodeId, signal);
     if (holds.length > 0) {
       this.#heldUntilMs = clock.monoMs() + self.cadence.publishIntervalMs;
-      throw new HeldClientError(holds.map(holdText).join(" "));
+      throw new HeldClientError(holdText(holds));
     }
     // The signal does not abort the write, because an aborted write could still arrive after the removal.
     await set(nodeId, meta, { timeoutMs: WRITE_TIMEOUT_MS });

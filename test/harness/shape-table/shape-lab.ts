@@ -165,7 +165,7 @@ export class ShapeLab extends InstallLab {
     await this.expectOutcome({ name, group: "", hasNoCallers: true, stays: ["update-failed", "update-failed"] });
     const explain = () => this.run(`hypercore cluster explain ${name}`);
     const [, revert] = /not moved\. The job's last update has failed.* Run `(.+?)`/.exec(await explain()) ?? [];
-    expect(revert).toBe(`nomad job revert -namespace=default ${name} 0`);
+    expect(revert).toBe(`nomad job revert -namespace default ${name} 0`);
     await this.run(`${revert?.replace("revert", "revert -detach")}`);
     await eventually(async () => expect(await explain()).not.toContain("nomad job revert"), PATIENTLY);
   }

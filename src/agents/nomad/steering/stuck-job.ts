@@ -104,16 +104,16 @@ function reaches({ reach }: StuckJob, client: HoldableClient): boolean {
   return (reach.pool === "all" || reach.pool === client.pool) && allowsDatacenter(reach.datacenters, client.datacenter);
 }
 
+/** An equals sign after the flag would become inline code in a chat message. */
 export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string {
-  return `nomad job revert -namespace=${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
+  return `nomad job revert -namespace ${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
 }
 
 /** Says why the clients stay as they are, and how to release them. */
-export function holdText(hold: Hold): string {
-  return (
-    "IBRL does not change held clients, because Nomad would then resume " +
-    `the failed or rejected update of the job ${hold.job.jobId}. ${releaseText(hold)}`
-  );
+export function holdText(holds: readonly Hold[]): string {
+  const jobs = `the ${holds.length === 1 ? "job" : "jobs"} ${someNames(holds.map(({ job }) => job.jobId))}`;
+  const reason = `IBRL does not change held clients, because Nomad would then resume the failed or rejected update of ${jobs}.`;
+  return [reason, ...holds.map(releaseText)].join(" ");
 }
 
 export function releaseText({ job, clients }: Hold): string {

@@ -82,13 +82,13 @@ async function removePlacement(connections: Connections, { survey }: Plan, recor
     endsRanks: survey.otherPlacers.length === 0,
     sharesConsul: survey.otherInstall.length > 0,
   });
-  const holds = held.holds().map(holdText);
+  const holds = held.holds();
   if (holds.length > 0)
     throw new CommandError(
       "held-clients",
       [
         "The controllers have stopped, but held clients keep their ranks or stay ineligible.",
-        ...holds,
+        holdText(holds),
         "Then run this command again.",
       ].join("\n"),
     );

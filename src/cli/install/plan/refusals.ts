@@ -188,7 +188,7 @@ function holdRefusals({ survey, clients, choices, parsed, volumeTask, endsPlacem
     survey.stuckJobs,
   );
   if (holds.length === 0) return [];
-  return ["This install would have to change the volumes or the metadata of held clients.", ...holds.map(holdText)];
+  return ["This install would have to change the volumes or the metadata of held clients.", holdText(holds)];
 }
 
 function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): Generator<string> {

@@ -107,6 +107,7 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
   const data =
     "nodes' keys, and everything below ibrl/v1/ in Consul KV: public keys, " +
     "bills, incidents, silences and placement policies";
+  const holds = holdsOn(survey.clients, survey.stuckJobs);
   const isSticky = record.choices?.state === "sticky";
   const steered = steeredJobs.map(({ namespace, jobId }) =>
     namespace === survey.namespace ? jobId : `${namespace}/${jobId}`,
@@ -126,9 +127,8 @@ export function removalText({ survey, record, purges, endsRanks, steeredJobs }: 
           "The nodes' keys are not on a volume, so they will be lost even without --purge. " +
             "Uninstall with --purge before you install again.",
         "Your operator key, and everything that you created manually.",
-        ...holdsOn(survey.clients, survey.stuckJobs).map(
-          (hold) => `The metadata, volumes and eligibility of held clients, until a second run. ${holdText(hold)}`,
-        ),
+        holds.length > 0 &&
+          `The metadata, volumes and eligibility of held clients, until a second run. ${holdText(holds)}`,
       ],
       Affects: [
         steered.length > 0 &&

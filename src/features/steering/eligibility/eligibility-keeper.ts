@@ -76,7 +76,7 @@ export class EligibilityKeeper {
     const changed = decision.calls.flatMap(({ clientId }) => input.clients.get(clientId) ?? []);
     const holds = await unlessRefused(round, this.deps.guard.check(changed, round.signal));
     const held =
-      holds?.flatMap((hold) => hold.clients.map(({ id }) => [id, holdText(hold)] as const)) ??
+      holds?.flatMap((hold) => hold.clients.map(({ id }) => [id, holdText([hold])] as const)) ??
       changed.map(({ id }) => [id, UNCHECKED_REASON] as const);
     return held.length === 0 ? decision : this.#decide({ ...input, held: new Map([...input.held, ...held]) }, round);
   }

@@ -12,14 +12,14 @@ export function statusWithHolds(
   holds: readonly Hold[],
 ): RankStatus {
   if (holds.length === 0) return status;
-  const texts = holds.map(holdText);
-  const warned = { ...status, warnings: [...status.warnings, ...texts] };
+  const text = holdText(holds);
+  const warned = { ...status, warnings: [...status.warnings, text] };
   if (ranks === undefined || status.pendingClients === undefined) return warned;
   const held = heldIds(holds);
   const working = clients.filter(({ isSchedulable }) => isSchedulable);
   const matching = working.filter(({ id }) => !ranks.scope.outsiders.has(id));
   if (matching.length > 0 && matching.every((client) => held.has(client.id) && !ranks.held.confirms(client)))
-    return { ...status, isHeld: true, problem: texts.join(" ") };
+    return { ...status, isHeld: true, problem: text };
   const pending = working.filter((client) => !held.has(client.id) && !ranks.held.confirms(client));
   return { ...warned, pendingClients: Math.min(status.pendingClients, pending.length) };
 }

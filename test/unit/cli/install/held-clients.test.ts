@@ -21,7 +21,7 @@ describe("refusalsOf: held clients", () => {
   test("refuses to create a volume on a held client, and names only such clients", () => {
     const clients = [client("a"), client("b", { volumes }), client("c"), client("d", { isReady: false })];
     const { refusals } = planned({ clients, stuckJobs: [stuckServiceOn("id-of-a", "id-of-b", "id-of-d")] });
-    expect(refusals).toContain("To release a, run `nomad job revert -namespace=default shop 7`.");
+    expect(refusals).toContain("To release a, run `nomad job revert -namespace default shop 7`.");
   });
 
   test("accepts a first install that needs no volume, or leaves the held client out", () => {

@@ -31,7 +31,7 @@ describe("UpdateGuard: ranks", () => {
       isHeld: true,
       problem:
         "IBRL does not change held clients, because Nomad would then resume the failed or rejected update of the " +
-        "job logs. To release node-1, node-2, node-3, node-4 and node-5, run `nomad job revert -namespace=ops logs 4`.",
+        "job logs. To release node-1, node-2, node-3, node-4 and node-5, run `nomad job revert -namespace ops logs 4`.",
     });
     cluster.stuckJobs = [];
     expect(await ranksAfterMs(20_000)).toBe("11333");
@@ -60,7 +60,7 @@ describe("UpdateGuard: ranks", () => {
     expect(statusOf(keeper)).toMatchObject({
       pendingClients: 0,
       warnings: expect.arrayContaining([
-        expect.stringContaining("To release node-2 and node-5, run `nomad job revert -namespace=default shop 7`."),
+        expect.stringContaining("To release node-2 and node-5, run `nomad job revert -namespace default shop 7`."),
       ]),
     });
     expect(keeper.areWritesBehind()).toBe(false);

@@ -81,7 +81,7 @@ describe("holdsOn", () => {
 describe("revertCommand", () => {
   test("quotes the job's ID for the shell", () => {
     expect(revertCommand({ namespace: "ops", jobId: "a;id", revertTo: 7 })).toBe(
-      "nomad job revert -namespace=ops 'a;id' 7",
+      "nomad job revert -namespace ops 'a;id' 7",
     );
   });
 });

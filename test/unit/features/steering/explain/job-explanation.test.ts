@@ -326,7 +326,7 @@ describe("both forms of cluster explain, before a failover", () => {
     },
     { group: served("nomad"), onNodes: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
     { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
-    { job: { Version: 3 }, follows: "no", says: "Run `nomad job revert -namespace=default api 0`" },
+    { job: { Version: 3 }, follows: "no", says: "Run `nomad job revert -namespace default api 0`" },
     { job: { Version: 3 }, deployment: deploymentOf("web"), follows: "not now", says: "but its deployment must end" },
     { deployment: deploymentOf("web"), follows: "not now", says: "its deployment must end first" },
     {

@@ -139,7 +139,7 @@ describe("a job whose update has failed", () => {
       job.allocations.push({ ...job.allocations[0]!, id: "batch-0", name: "batch-0", group: "batch", jobVersion: 4 });
     },
   });
-  const REVERT = /last update has failed.* `nomad job revert -namespace=default cart 4`/;
+  const REVERT = /last update has failed.* `nomad job revert -namespace default cart 4`/;
 
   test.each(["rank", "fault", "ineligible"] as const)(
     "stops nothing after another group's canary: %s",
@@ -154,7 +154,7 @@ describe("a job whose update has failed", () => {
   });
 
   test.each([
-    { deployment: "failed", reason: /`nomad job revert -namespace=default cart 0`/ },
+    { deployment: "failed", reason: /`nomad job revert -namespace default cart 0`/ },
     { deployment: "running", reason: /until the job's deployment has ended/ },
   ])("tells an old allocation on a bad node of the $deployment deployment", async ({ deployment, reason }) => {
     const prepare = (model: EligibilityModel) => Object.assign(model.jobs.get("cart")!, { version: 2, deployment });

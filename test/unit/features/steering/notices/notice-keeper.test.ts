@@ -108,8 +108,8 @@ describe("NoticeKeeper", () => {
     expect(await lead(2, { stuck, waiting: [1, 2] })).toEqual([]);
     expect(await lead(1, { stuck, waiting: [1, 2] })).toEqual(["clients-held ops/logs,shop"]);
     expect(dueNotices((await readNotices(consul, "dc1")).notices)[0]?.reason).toBe(
-      "To release node-1 and node-2, run `nomad job revert -namespace=ops logs 4`. " +
-        "To release node-2, run `nomad job revert -namespace=default shop 7`.",
+      "To release node-1 and node-2, run `nomad job revert -namespace ops logs 4`. " +
+        "To release node-2, run `nomad job revert -namespace default shop 7`.",
     );
     expect(await lead(1, { isNomadDown: true })).toEqual(["clients-held ops/logs,shop"]);
     expect(await lead(1, { stuck: stuck.slice(1) })).toEqual(["clients-held shop"]);
