@@ -119,7 +119,12 @@ step("three copies start beside the primary and follow a switchover, with two he
   const seen = new Set<string>();
   await eventually(async () => expect(seen.add(await healthyCopies())).toContain("bbb"), WAIT);
   expect([...seen].filter(({ length }) => length < 2)).toEqual([]);
-  expect(await lab.run("hypercore cluster explain api")).toContain("3 of 3 allocations on the best nodes");
+  // The ranks within the new zone can still be settling.
+  await eventually(
+    async () =>
+      expect(await lab.run("hypercore cluster explain api")).toContain("3 of 3 allocations on the best nodes"),
+    { ...WAIT, everyMs: 5_000 },
+  );
 });
 
 step("a managed database and a Nomad service are added without touching the sidecars", async () => {
