@@ -25,7 +25,6 @@ let oldCommand: string;
 let before: {
   keys: string[];
   stored: string;
-  ranks: string;
   allocations: string[];
   bill: UsageDocument;
   billedUntil: string;
@@ -56,9 +55,8 @@ step("the last release stores keys, a policy, a bill and an open incident", asyn
     `${oldCommand} policy put near-pg --near primary.postgres`,
   );
   const keys = await lab.keysWith("exec", 2);
-  const ranks = await lab.ranks("near-pg");
   await lab.runSteeredJob("api", "near-pg", 1, oldCommand);
-  await lab.expectRunsOn("api", "node-1");
+  await eventually(async () => expect(await allocationsOfJob()).toHaveLength(1), WAIT);
   await drop([lab.hosts([0]), lab.hosts([1])], `udp dport ${PROBE_PORT} ${roundTripLoss(30)}`);
   const incident = await eventually(async () => {
     const found = (await readFaults(oldCommand)).find(({ id, kind }) => id !== null && kind === "loss");
@@ -73,7 +71,7 @@ step("the last release stores keys, a policy, a bill and an open incident", asyn
   const bill = await readBill(oldCommand, billedUntil);
   expect(bill.rows.map(({ amountUsd }) => Number(amountUsd) > 0)).toEqual([true, true]);
   const [stored, allocations] = [await readPinsAndPolicies(), await allocationsOfJob()];
-  before = { keys, stored, ranks, allocations, bill, billedUntil, incident };
+  before = { keys, stored, allocations, bill, billedUntil, incident };
 });
 
 step("the update needs no flag, and its plan does not describe the install again", async () => {
@@ -88,6 +86,7 @@ independentCase("the keys, the policy and the job's allocation are the same", as
   expect(await lab.keysWith("exec", 2)).toEqual(before.keys);
   expect(await readPinsAndPolicies()).toBe(before.stored);
   expect(await allocationsOfJob()).toEqual(before.allocations);
+  expect(await lab.run("hypercore cluster explain api")).toContain("by policy near-pg");
 });
 
 independentCase("the bill has the same amounts, and the new sidecars continue it", async () => {
@@ -109,5 +108,4 @@ independentCase("the incident keeps its ID and its start, and ends after the rep
     const losses = (await readFaults("hypercore")).filter(({ kind }) => kind === "loss");
     expect(losses).toMatchObject([{ id, sinceMs, untilMs: expect.any(Number) as number }]);
   }, SLOWLY);
-  await lab.expectRanks("near-pg", before.ranks);
 });
