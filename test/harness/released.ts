@@ -19,8 +19,6 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { TEST_CACHE } from "./needs.js";
 import { packagesFor } from "./release-packages.js";
 
-/** Release 0.6 is the last release that ranks the nodes of each Nomad datacenter separately. */
-export const RELEASE_0_6 = "2faa1a6fe5fa02c04dd43758925ce55983e0c01a";
 /** Tests update an install of this release, which stored its files and tokens in other variables. */
 export const RELEASE_0_8 = "359b834237b69712f1be078fc85e9d83721850cc";
 /** Tests update an install of this release, which stored its program on the sticky disk. */
