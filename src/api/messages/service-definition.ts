@@ -41,8 +41,8 @@ interface Codec<P> {
   decode(bytes: Uint8Array): P;
 }
 
-export const SERVICE_NAME = "cluster.services.api.ClusterService";
-export const FEDERATION_SERVICE_NAME = "ibrl.v1.BeaconNetwork";
+const SERVICE_NAME = "cluster.services.api.ClusterService";
+const FEDERATION_SERVICE_NAME = "ibrl.v1.BeaconNetwork";
 
 export const ClusterServiceDefinition = defineService(SERVICE_NAME, cluster.services.api, {
   Spawn: ["VmSpawnRequest", "VmSpawnResponse", "authenticated"],

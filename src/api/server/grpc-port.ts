@@ -81,6 +81,8 @@ const STATUS_FLUSH_TIMEOUT_MS = 250;
 
 export class GrpcPort {
   readonly server: Server;
+  /** The full names of the services. Health checks report the same status for each as for the whole server. */
+  protected readonly services = new Set<string>();
   readonly #callGuard: CallGuard;
   #health: HealthImplementation | undefined;
   #isServing = false;
@@ -88,11 +90,7 @@ export class GrpcPort {
   readonly #connections: Connections;
   #listener: TcpServer | undefined;
 
-  /** `service` is a gRPC service name. Health checks report the same status for it as for the whole server. */
-  constructor(
-    private readonly options: GrpcPortOptions,
-    private readonly service: string,
-  ) {
+  constructor(private readonly options: GrpcPortOptions) {
     const { limits, streams, clock = systemClock, maxRequestBytes = MAX_REQUEST_BYTES, onResponse } = options;
     this.#connections = new Connections({ ...CONNECTION_LIMITS, ...limits });
     const budget = { ...CALL_BUDGET, ...limits };
@@ -123,6 +121,7 @@ export class GrpcPort {
 
   /** Adds a service. If a handler throws an error that has no known status, only its own call fails, with INTERNAL. */
   serve({ definition, handlers }: GrpcService): void {
+    for (const { path } of Object.values(definition)) this.services.add(path.slice(1, path.lastIndexOf("/")));
     const implement = ([name, method]: [string, ServiceDefinitionWithAccess[string]]) => [
       name,
       (call: AnyServerCall, done?: UnaryCallback) =>
@@ -214,7 +213,7 @@ export class GrpcPort {
   /** Sets whether gRPC health checks report SERVING or NOT_SERVING. */
   setServing(serving: boolean): void {
     this.#isServing = serving;
-    for (const service of ["", this.service]) this.#health?.setStatus(service, serving ? "SERVING" : "NOT_SERVING");
+    for (const service of ["", ...this.services]) this.#health?.setStatus(service, serving ? "SERVING" : "NOT_SERVING");
   }
 
   /**

@@ -9,7 +9,7 @@ import type {
   OnDemandProbeRequest,
   OnDemandScanRequest,
 } from "../../sidecar/probe/on-demand-probes.js";
-import { EventsDefinition, ProbesDefinition, SERVICE_NAME } from "../messages/service-definition.js";
+import { EventsDefinition, ProbesDefinition } from "../messages/service-definition.js";
 import { grpcService, CallError, type Handlers } from "./calls.js";
 import { type ClusterReader, listCall, ListDefinition } from "./cluster-reader.js";
 import { eventCalls, type EventRegistration } from "./event-calls.js";
@@ -35,13 +35,13 @@ export class GrpcApi extends GrpcPort {
   constructor(options: GrpcApiOptions) {
     const { reader, probes, events = [], calls = [] } = options;
     const statusOf = (error: unknown) => calls.map((feature) => feature.statusOf?.(error)).find(Boolean);
-    super({ ...options, statusOf }, SERVICE_NAME);
+    super({ ...options, statusOf });
     const allEvents = new Map([...events, ...calls.flatMap((feature) => feature.events ?? [])]);
     this.serve(grpcService({ List: ListDefinition }, { List: listCall(reader) }));
     this.serve(grpcService(EventsDefinition, eventCalls(allEvents)));
     if (probes !== undefined) this.serve(grpcService(ProbesDefinition, probeCalls(probes)));
     for (const service of calls.flatMap((feature) => feature.services ?? [])) this.serve(service);
-    addLazyService(this.server, REFLECTION_METHODS, reflectionService);
+    addLazyService(this.server, REFLECTION_METHODS, () => reflectionService([...this.services]));
   }
 }
 

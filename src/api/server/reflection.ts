@@ -10,24 +10,27 @@ import type { IDescriptorProto, IFieldDescriptorProto, IFileDescriptorProto } fr
 // oxlint-disable-next-line import/default -- The exports of a CommonJS file are its default export.
 import packages from "./lazy-packages.cjs";
 
-const CLUSTER_PROTO_FILE = "cluster.proto";
+/** This file imports cluster.proto. */
+const PROTO_FILE = "ibrl.proto";
+const HEALTH_SERVICE = "grpc.health.v1.Health";
 /**
  * Lists the imports of each file descriptor. protobufjs creates one descriptor per package, named after the package.
  */
 const IMPORTS_BY_PROTO_FILE: Readonly<Record<string, readonly string[]>> = {
   "cluster_services_api.proto": ["google_protobuf.proto"],
+  "ibrl_v1.proto": ["cluster_services_api.proto"],
 };
 
 /**
- * Builds the reflection service, and throws if the directory proto/ is missing. Its npm packages are loaded only by
- * this call, to save memory (late-service.ts).
+ * Builds the reflection service for the port's `services`, and throws if the directory proto/ is missing. Its npm
+ * packages are loaded only by this call, to save memory (late-service.ts).
  */
-export function reflectionService(): ReflectionService {
+export function reflectionService(services: readonly string[]): ReflectionService {
   const { ReflectionService } = packages.reflection();
   const { protoPath: healthProto } = packages.health();
   const { Root } = packages.protobuf();
   const descriptor = packages.descriptor();
-  const root = new Root().loadSync([join(findProtoDirectory(import.meta.dirname), CLUSTER_PROTO_FILE), healthProto], {
+  const root = new Root().loadSync([join(findProtoDirectory(import.meta.dirname), PROTO_FILE), healthProto], {
     keepCase: true,
   });
   const { file: files } = (
@@ -37,18 +40,21 @@ export function reflectionService(): ReflectionService {
     Buffer.from(descriptor.FileDescriptorProto.encode(withImportsAndMapNames(file)).finish()),
   );
   // ReflectionService reads only the file descriptors of a definition, so `type` can be empty.
-  return new ReflectionService({
-    contract: { format: "Protocol Buffer 3 DescriptorProto", type: {}, fileDescriptorProtos },
-  });
+  return new ReflectionService(
+    {
+      contract: { format: "Protocol Buffer 3 DescriptorProto", type: {}, fileDescriptorProtos },
+    },
+    { services: [...services, HEALTH_SERVICE] },
+  );
 }
 
 /** Searches the parent directories for proto/, because this file is at different depths in dist/ and build/. */
 function findProtoDirectory(from: string): string {
   for (let directory = from; ; directory = dirname(directory)) {
     const candidate = join(directory, "proto");
-    if (existsSync(join(candidate, CLUSTER_PROTO_FILE))) return candidate;
+    if (existsSync(join(candidate, PROTO_FILE))) return candidate;
     if (dirname(directory) === directory)
-      throw new Error(`cannot find proto/${CLUSTER_PROTO_FILE} above ${from}: the package is incomplete`);
+      throw new Error(`cannot find proto/${PROTO_FILE} above ${from}: the package is incomplete`);
   }
 }
 

@@ -14,7 +14,6 @@ import { federationCalls, FederationCallsDefinition } from "./service.js";
 import { connectionState } from "./endpoint.js";
 import { GrpcPort } from "../../api/server/grpc-port.js";
 import { HttpApi } from "../../api/server/http-server.js";
-import { FEDERATION_SERVICE_NAME } from "../../api/messages/service-definition.js";
 import { TlsFiles } from "../../api/guard/tls-files.js";
 import { Backoff } from "../../runtime/limits/backoff.js";
 import { systemClock } from "../../runtime/clock.js";
@@ -113,19 +112,16 @@ export async function runFederationServer(
     logger,
   });
   const ports = { insecureBind: settings.insecureBind, logger, limits: SERVER_CONNECTION_LIMITS, guard };
-  const grpc = new GrpcPort(
-    {
-      ...ports,
-      program: "federation server",
-      streams: SERVER_STREAM_LIMITS,
-      bind: settings.grpcBind,
-      tls: settings.tls?.grpc === true ? tls : undefined,
-      maxRequestBytes: MAX_REQUEST_BYTES,
-      onResponse: (path, code) =>
-        calls.inc({ method: path.slice(path.lastIndexOf("/") + 1), code: status[code] ?? String(code) }),
-    },
-    FEDERATION_SERVICE_NAME,
-  );
+  const grpc = new GrpcPort({
+    ...ports,
+    program: "federation server",
+    streams: SERVER_STREAM_LIMITS,
+    bind: settings.grpcBind,
+    tls: settings.tls?.grpc === true ? tls : undefined,
+    maxRequestBytes: MAX_REQUEST_BYTES,
+    onResponse: (path, code) =>
+      calls.inc({ method: path.slice(path.lastIndexOf("/") + 1), code: status[code] ?? String(code) }),
+  });
   grpc.serve(
     grpcService(
       FederationCallsDefinition,

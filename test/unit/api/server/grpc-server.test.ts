@@ -357,6 +357,7 @@ describe("GrpcApi: health and reflection", () => {
     });
     await both;
     expect(statuses).toEqual(["NOT_SERVING", "SERVING"]);
+    expect(await unaryCall(health(address), "check", { service: "ibrl.v1.Events" })).toEqual({ status: "SERVING" });
     await expect(unaryCall(health(address), "check", { service: "nothing" })).rejects.toMatchObject({
       code: grpc.status.NOT_FOUND,
     });
@@ -377,6 +378,7 @@ describe("GrpcApi: health and reflection", () => {
     expect(listed?.service.map((s) => s.name).sort()).toEqual([
       "cluster.services.api.ClusterService",
       "grpc.health.v1.Health",
+      "ibrl.v1.Events",
     ]);
     const files =
       (responses[1]?.["file_descriptor_response"] as { file_descriptor_proto: Buffer[] } | undefined)

@@ -14,7 +14,7 @@ import { callSidecar } from "../../../../src/api/client/client.js";
 import { federationCalls, FederationCallsDefinition } from "../../../../src/features/federation/service.js";
 import { GrpcPort } from "../../../../src/api/server/grpc-port.js";
 import { connectFederation, type FederationListing } from "../../../../src/features/federation/client.js";
-import { BeaconNetworkDefinition, FEDERATION_SERVICE_NAME } from "../../../../src/api/messages/service-definition.js";
+import { BeaconNetworkDefinition } from "../../../../src/api/messages/service-definition.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import type { ConsulApi } from "../../../../src/agents/consul/api.js";
 import { FederationMember } from "../../../../src/features/federation/member.js";
@@ -261,7 +261,6 @@ describe("federationCalls", () => {
     });
     const port = new GrpcPort(
       grpcOptions({ maxRequestBytes: 128 * 1024, limits: { open: 2 }, streams: { open: 5, openPerClient: 5 } }),
-      FEDERATION_SERVICE_NAME,
     );
     port.serve(grpcService(FederationCallsDefinition, calls));
     const at = await port.start();
