@@ -242,6 +242,15 @@ export const LONG_SUITES = [
     tests: long("zone-loss"),
   },
   {
+    name: "rebalancing",
+    purpose:
+      "Cuts off a zone, and later drains each client, under a job that has only its own spread and `ibrl_rebalance`. " +
+      "It must be even again within ten minutes, without a failed request.",
+    needs: ["root", "micromamba"],
+    minutes: 25,
+    tests: long("rebalancing"),
+  },
+  {
     name: "full-zone",
     purpose:
       "Fills the database's zone, and lets a client in the other zone lose packets. Groups with and without " +

@@ -127,7 +127,7 @@ function listedOutage(outage: DependencyOutage): ListedFault {
 }
 
 /**
- * Returns the list in its short form, with the kinds that release 0.2 knows. `hosts` is empty if the fault is in Consul
+ * Returns the list in its short form, with the basic kinds. `hosts` is empty if the fault is in Consul
  * or the whole network.
  */
 export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown?: (entry: Entry) => boolean) {

@@ -171,9 +171,7 @@ function notesOn({ problem, invalidKeys, isStored }: ReadIncidents, spanMs: numb
     invalidKeys.length > 0 &&
       `Skipped these keys, because they do not contain a signed incident: ${invalidKeys.slice(0, 3).join(", ")}.`,
     isStored && isBeyond(KEEP_MS) && "Incidents are kept for 30 days.",
-    !isStored &&
-      isBeyond(DAY_MS) &&
-      "Faults are kept for 24 hours, because no sidecar records incidents, or this sidecar is older than release 0.4.",
+    !isStored && isBeyond(DAY_MS) && "Faults are kept for 24 hours, because no sidecar records incidents.",
   ].flatMap((note) => (note === false ? [] : printable(note)));
 }
 

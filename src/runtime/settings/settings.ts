@@ -90,7 +90,7 @@ export const CORE_SETTINGS = [
     "allow-name-reuse",
     "boolean",
     "Let a later machine take this node's name with a new key, if Consul's catalog shows another node ID for the " +
-      "name. Sidecars up to release 0.10 refuse such a machine. SECURITY.md describes the risks.",
+      "name. SECURITY.md describes the risks.",
     { default: "false" },
   ),
   servingSetting("grpc-bind-addr", "text", "Address that the gRPC server listens on, as HOST:PORT.", {

@@ -131,7 +131,7 @@ function keyOf({ node, zone = "" }: Place): string {
   return `${node}/${zone}`;
 }
 
-/** Each leader gets the same ID for the same places, also one of release 0.12, which stores none. */
+/** Each leader gets the same ID for the same places. */
 function hashOf(placesBySelector: ReadonlyMap<string, readonly Place[]>): string {
   const keys = [...placesBySelector].map(([selector, places]) => [selector, places.map(keyOf).sort()]);
   return createHash("sha256").update(JSON.stringify(keys)).digest("hex").slice(0, 16);
