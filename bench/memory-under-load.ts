@@ -10,7 +10,7 @@ import http2 from "node:http2";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pino } from "pino";
-import { BeaconNetworkDefinition, FEDERATION_SERVICE_NAME } from "../src/api/messages/service-definition.js";
+import { BeaconNetworkDefinition } from "../src/api/messages/service-definition.js";
 import { grpcService } from "../src/api/server/calls.js";
 import { GrpcPort } from "../src/api/server/grpc-port.js";
 import { federationCalls, FederationCallsDefinition } from "../src/features/federation/service.js";
@@ -65,7 +65,7 @@ const SERVERS = {
     const listing = { sealedRoot: randomBytes(200), members };
     const bind = { host: HOST, port: 0 };
     const options = { bind, insecureBind: false, guard: someGuard(), logger: pino({ level: "silent" }) };
-    const server = new GrpcPort(options, FEDERATION_SERVICE_NAME);
+    const server = new GrpcPort(options);
     server.serve(
       grpcService(
         FederationCallsDefinition,
