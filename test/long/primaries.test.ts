@@ -138,8 +138,8 @@ step("a second host freezes the ranks, and only the flag changes a policy's choi
 step("the failover causes one message, and `cluster faults` says where the replacements landed", async () => {
   await callAgent(2, "service/deregister/ledger");
   await eventually(() => expect(lab.infos()).not.toEqual([]), MINUTES);
-  const { text } = await hypercore("cluster faults");
-  process.stderr.write(`${lab.infos().join("\n")}\n${await lab.run("hypercore cluster faults")}`);
+  const { text } = await hypercore("cluster faults --consul");
+  process.stderr.write(`${lab.infos().join("\n")}\n${await lab.run("hypercore cluster faults --consul")}`);
   expect(lab.infos()).toEqual([
     expect.stringMatching(/ledger has moved, and is now on node-4, in b\. 1 of 1 job followed within \d min/),
   ]);
