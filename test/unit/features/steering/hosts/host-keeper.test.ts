@@ -149,7 +149,7 @@ describe("the measured location of a host", () => {
     cluster.sent = 100;
     expect(await cluster.passSeconds(590)).toBe("1133");
     expect(await cluster.passSeconds(110)).toBe("3311");
-    expect(cluster.keeper.targetOf("near-pg")).toEqual(target);
+    expect(cluster.keeper.targetOf("near-pg")).toEqual({ ...target, targets: expect.any(Array) });
   });
 
   test("starts afresh with a new node ID", async () => {
