@@ -78,7 +78,7 @@ export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupOb
 }
 
 /** Returns true if the group's allocations move, or get a reason to stay that a notice can report. */
-function isConsidered(job: MovableJob, group: MovableGroup): boolean {
+export function isConsidered(job: MovableJob, group: MovableGroup): boolean {
   const obstacle = reasonTooSmall(group) ?? tieToNode(group);
   const hasOptedIn = (followModeOf(group) ?? rebalanceModeOf(group)) !== undefined;
   return job.isService && hasOptedIn && (obstacle === undefined || obstacle.code === "must-not-overlap");

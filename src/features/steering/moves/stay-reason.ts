@@ -189,22 +189,6 @@ export function classOf(code: string): StayClass {
   return (Object.keys(REASONS) as StayClass[]).find((name) => Object.hasOwn(REASONS[name], code)) ?? "obstacle";
 }
 
-const HARMS: ReadonlySet<string> = new Set([
-  "not-rescheduled",
-  "restarts-itself",
-  "restarts-others",
-  "no-check",
-  "no-shutdown-delay",
-  "must-not-overlap",
-  "local-data",
-  "is-primary",
-] satisfies StayReason["code"][]);
-
-/** Returns true if the allocation stays because its move is known to do harm, until its owner acts. */
-export function refusesHarm(code: string): boolean {
-  return HARMS.has(code);
-}
-
 export function isWellPlaced({ code }: StayReason): boolean {
   return classOf(code) === "wellPlaced";
 }

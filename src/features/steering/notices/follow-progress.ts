@@ -4,12 +4,12 @@ import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
+import { isConsidered, policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
 import type { RankFollower } from "../follow/rank-follower.js";
 import { hasTurn } from "../follow/timing-rules.js";
 import { type AllocationMove, type Ledger, seeksBetterRank } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
-import { classOf, isWellPlaced, refusesHarm, stayText } from "../moves/stay-reason.js";
+import { classOf, isWellPlaced, stayText } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
 
 export interface FollowProgressDeps {
@@ -78,9 +78,8 @@ function progressOf(
   const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");
   const stay = waiting ?? stays[0];
   if (stay !== undefined) return { state: waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
-  // A group that its job file ties down has no stays, wherever it runs. One whose move would do harm has them.
-  const [tie, ...others] = groups.map(([, group]) => reasonNotToFollow(job, group));
-  if (tie !== undefined && [tie, ...others].every((one) => one !== undefined && !refusesHarm(one.code)))
-    return { state: "stuck", reason: stayText(tie, nowMs) };
+  // A group that its job file ties down has no stays, wherever it runs.
+  const [tie, ...others] = groups.map(([, one]) => (isConsidered(job, one) ? undefined : reasonNotToFollow(job, one)));
+  if (tie !== undefined && !others.includes(undefined)) return { state: "stuck", reason: stayText(tie, nowMs) };
   return { state: hasTurn(job, ledger, follower.limit.value, nowMs) ? "placed" : "unchecked" };
 }

@@ -22,6 +22,8 @@ interface World {
   stays?: Stay[];
   /** The count of each following job. */
   jobs?: Record<string, number>;
+  /** Further fields of each job's group. */
+  more?: object;
   hosts?: string[];
   areRanksShown?: boolean;
 }
@@ -77,9 +79,11 @@ describe("Failovers in two whole controllers", () => {
   test("names the jobs that find no room, which also cause a notice after half an hour", async () => {
     const { texts, notices } = await play(33, {}, { loads: [0, 100, 0, 0, 100, 0] });
     expect(texts).toEqual([
-      expect.stringMatching(/0 of 2 jobs followed\. \w+ did not: No better node has room.* \w+ did not: /),
+      expect.stringMatching(/0 of 2 jobs followed\. \w+ did not: .*does not fit on node-2 and node-5.* \w+ did not: /),
     ]);
-    expect(notices).toMatchObject([{ kind: "job-stranded", count: 2, reason: expect.stringContaining("has room") }]);
+    expect(notices).toMatchObject([
+      { kind: "job-stranded", count: 2, reason: expect.stringContaining("does not fit") },
+    ]);
   });
 });
 
@@ -91,9 +95,9 @@ describe("Failovers with given stays", () => {
 
   /** Two policies share the target, which has just moved. Returns the stored lines after these minutes. */
   async function linesAfter(minutes: number, world: World = {}) {
-    const { stays = [], jobs = { till: 3 }, hosts = ["sql-9"], areRanksShown = true } = world;
+    const { stays = [], jobs = { till: 3 }, more, hosts = ["sql-9"], areRanksShown = true } = world;
     const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(3)];
-    const group = { Affinities: rankAffinities("near") };
+    const group = { Affinities: rankAffinities("near"), ...more };
     for (const [id, count] of Object.entries(jobs))
       model.addJobOnNodes(id, [1, 2, 3].slice(0, count), { followsRanks: true, group });
     const following = new FollowingJobs({ nomad: model.nomad(), clock });
@@ -125,6 +129,12 @@ describe("Failovers with given stays", () => {
       5,
       { jobs: { till: 3, cron: 1 } },
       ["1 of 2 jobs followed, without a move by IBRL.", expect.stringMatching(/^cron did not: A single allocation/)],
+    ],
+    [
+      "a job's data would stay behind",
+      5,
+      { more: { Volumes: { receipts: { Type: "host" } } } },
+      ["0 of 1 job followed.", expect.stringMatching(/^till did not: The data of the host volume "receipts"/)],
     ],
     [
       "the moves are paused",
