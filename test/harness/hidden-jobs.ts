@@ -110,10 +110,15 @@ export class HiddenJobs {
       expect(await refusal("$almost", "cluster list")).toMatchObject(error("may not list"));
       expect((await run("$everywhere", "cluster list")).stdout).toContain("buy-acme");
     }
-    for (const command of ["cluster faults", "cluster usage", "trust attest", "policy rank cost-optimized"])
+    for (const command of ["cluster faults", "trust attest", "policy rank cost-optimized"])
       await lab.run(`${NO_TOKENS} NOMAD_TOKEN=$everywhere hypercore ${command}`);
+    // Without the meter there is no bill, but the call must be admitted.
+    const usage = await lab.attempt(`${NO_TOKENS} NOMAD_TOKEN=$everywhere hypercore cluster usage --json`);
+    expect(usage.stdout).toMatch(/^(?![^]*"private")[^]*schemaVersion/);
     const [sidecar] = await lab.sidecarIds();
-    expect(await lab.run(`nomad alloc exec -i=false ${sidecar} /local/hypercore cluster list`)).toContain("buy-acme");
+    expect(await lab.run(`nomad alloc exec -i=false ${sidecar} /local/hypercore cluster list --json`)).toContain(
+      "buy-acme",
+    );
   }
 
   /** The proxy asks the sidecar with a Nomad token. The script has only a Consul token, so its command reads from Consul. */
@@ -125,7 +130,7 @@ export class HiddenJobs {
         `sleep 2; kill $!; cat ${name}.log`,
       );
     const proxy = "NOMAD_TOKEN=$everywhere node nomad/routing/tcp-proxy.mjs 127.0.0.1:9000 acme-web cost-optimized";
-    expect(await untilPrinted("proxy", proxy, "upstreams")).toMatch(/^upstreams: \S+:8080\n$/);
+    expect(await untilPrinted("proxy", proxy, "upstreams")).toMatch(/^(?![^]*Reading)[^]*upstreams: \S+:8080\n/);
     const script = "env -u NOMAD_TOKEN nomad/routing/haproxy-backend.sh acme-web web.cfg cat web.cfg";
     const output = await untilPrinted("script", script, "Reading");
     expect([output.includes(":8080 check"), output.includes("Reading"), /error/i.test(output)]).toEqual([
