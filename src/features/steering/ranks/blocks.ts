@@ -46,7 +46,7 @@ function penaltiesFor(count: number | undefined): number[] {
   return count === 1 ? [66, 15, 20] : [41, 60];
 }
 
-/** Returns the affinities of a job without `--spread`. Without `count`, they suit any number of allocations. */
+/** Returns the affinities of a job with `--no-spread`. Without `count`, they suit any number of allocations. */
 export function rankAffinities(policy: string, count?: number): Affinity[] {
   return penaltiesFor(count).map((penalty, step) => ({
     LTarget: rankAttribute(policy),

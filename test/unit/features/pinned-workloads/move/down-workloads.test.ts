@@ -45,6 +45,13 @@ describe("DownWorkloads", () => {
     expect(await scrape()).not.toContain("workload_down_seconds{");
   });
 
+  test("publishes no artifact's URL", () => {
+    const { reportAt } = tracker();
+    const web = failed("web", { reason: 'failed to download artifact "https://files.example/app?key=secret": 403' });
+    reportAt(0, web);
+    expect(reportAt(20, web)?.oldest[0]?.reason).toBe('failed to download artifact "(URL)": 403');
+  });
+
   test("fits many workloads with long reasons into a node's record, the oldest first", () => {
     const { reportAt } = tracker();
     const all = Array.from({ length: 40 }, (_, i) =>
