@@ -726,7 +726,8 @@ describe("Evacuator", () => {
     { options: csi("multi-node-single-writer"), code: "single-node-volume" },
     { options: { group: { EphemeralDisk: { Sticky: true } } }, code: "sticky-disk" },
     { options: { group: { EphemeralDisk: { Migrate: true } } }, code: "sticky-disk" },
-    { options: { version: 1 }, code: "old-version" },
+    { options: { version: 1 }, code: "update-failed" },
+    { options: { version: 1, deployment: "running" }, code: "deploying" },
     { options: { group: { Name: "renamed" } }, code: "group-removed" },
   ])(
     "leaves a job with $options in place although one more allocation fits, and moves the next job",
