@@ -41,7 +41,7 @@ export const PLACEMENT_SETTINGS = [
     "nomad-follow-after",
     "duration",
     "Time after which an allocation is moved off a node with a clearly worse rank, if its job has ibrl_follow_ranks " +
-      "in its meta. Default after a database's failover: 1m, for groups of two or more. Default for a flapping database: 20m.",
+      "in its meta, or to rebalance its job. Default after a database's failover: 1m, for groups of two or more. Default for a flapping database: 20m.",
     { default: "5m", min: 10_000, max: 604_800_000 },
   ),
   placementSetting(
