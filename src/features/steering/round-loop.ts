@@ -59,7 +59,7 @@ const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRu
   ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
   eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
   moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
-  followed: ["moved an allocation toward a better rank"],
+  followed: ["moved an allocation toward a better rank, or to rebalance its group"],
   "left-to-operator": ["leaving a host's eligibility to the operator", "dry run: would leave a host to the operator"],
 };
 

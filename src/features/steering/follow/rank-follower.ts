@@ -319,12 +319,12 @@ export class RankFollower implements MoveSearch {
       const unproven = wanted.filter((id) => !targets.includes(id));
       return { stay: (unproven.length > 0 ? await this.#reasonToWait(wait, unproven, check) : undefined) ?? noRoom };
     }
+    const safe = await check.guard.judge(proposedStop(candidate, search.avoided), search.signal);
+    if (safe.stay !== undefined) return safe;
     const drain = isRebalancing(goal)
       ? await this.#rebalancer.reasonInNewDrain(candidate, check, search.datacenter, search.signal)
       : undefined;
-    if (drain !== undefined) return { stay: drain };
-    const safe = await check.guard.judge(proposedStop(candidate, search.avoided), search.signal);
-    return safe.stay === undefined ? { targets, ...safe } : safe;
+    return drain === undefined ? { targets, ...safe } : { stay: drain };
   }
 
   /** Returns a reason to stay that applies regardless of how long the allocation has waited. */
