@@ -3,7 +3,7 @@
  * Seeds below 100,000 are for development. With `--runs 1`, it prints the run's timeline. With `--turnover 1`, clients
  * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--full 1`, other work
  * fills the clients, and faults repeat or last. With `--return 1`, an empty zone returns beside busy clients. With
- * `--jobs N`, that many jobs follow a failover, and their starts begin to hang.
+ * `--rebalance 1`, jobs have their own spreads, a zone returns, and the clients are drained in turn. With `--jobs N`, that many jobs follow a failover, and their starts begin to hang.
  */
 import { generateFull, generateReturn } from "../test/harness/controller-runs/full-clients.js";
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
@@ -11,23 +11,35 @@ import { generateManyJobs } from "../test/harness/controller-runs/many-jobs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
 import { generatePinned } from "../test/harness/controller-runs/pinned-groups.js";
+import { generateRebalanced } from "../test/harness/controller-runs/rebalanced-jobs.js";
 import { generateTurnover } from "../test/harness/controller-runs/turnover.js";
 import { generateZones } from "../test/harness/controller-runs/zones.js";
 import { sum } from "../test/harness/generated-clusters/costs.js";
 import { runBench } from "./report.js";
 
-const FLAGS = { first: 580_000, runs: 200, turnover: 0, spread: 0, full: 0, return: 0, pinned: 0, jobs: 0 };
+const FLAGS = {
+  first: 580_000,
+  runs: 200,
+  turnover: 0,
+  spread: 0,
+  full: 0,
+  return: 0,
+  rebalance: 0,
+  pinned: 0,
+  jobs: 0,
+};
 const GENERATORS = {
   turnover: generateTurnover,
   spread: generateZones,
   full: generateFull,
   return: generateReturn,
+  rebalance: generateRebalanced,
   pinned: generatePinned,
 };
 
 await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
   if (Object.values(kinds).filter(Boolean).length > 1)
-    throw new Error("Choose one of --turnover, --spread, --full, --return, --pinned and --jobs.");
+    throw new Error("Choose one of --turnover, --spread, --full, --return, --rebalance, --pinned and --jobs.");
   const { jobs } = kinds;
   const kind = (Object.keys(GENERATORS) as (keyof typeof GENERATORS)[]).find((name) => kinds[name]);
   const generate = kind === undefined ? generateScenario : GENERATORS[kind];
@@ -68,6 +80,15 @@ await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
       },
       { figure: "runs that recover", value: minutes.length },
       ...(kind === undefined || kind === "turnover" ? [] : [...stopRows(runs), ...groupRows(runs)]),
+      ...(kind === "rebalance"
+        ? [
+            shareRow(
+              "groups without a policy that end even",
+              runs.flatMap((run) => run.evenGroups),
+              Boolean,
+            ),
+          ]
+        : []),
       { figure: "median recovery, min", value: minutes[minutes.length >> 1] ?? "none" },
       { figure: "longest recovery, min", value: minutes.at(-1) ?? "none" },
       { figure: "CPU time of a run, ms", value: (user + system) / 1_000 / runs.length },
@@ -89,6 +110,7 @@ function stopRows(runs: readonly Omit<Run, "timeline">[]) {
   const stops = {
     "inward stops": crossings.filter(({ isOutward }) => !isOutward),
     "outward stops": crossings.filter(({ isOutward }) => isOutward),
+    "stops to rebalance": runs.flatMap((run) => run.rebalancingStops),
     "stops on a faulty client, with the guard": offPoor.filter(({ hasGuard }) => hasGuard),
     "stops on a faulty client, without the guard": offPoor.filter(({ hasGuard }) => !hasGuard),
   };

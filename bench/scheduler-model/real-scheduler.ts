@@ -73,7 +73,7 @@ export class RealScheduler {
     const placed = await this.#change(job, `/v1/allocation/${ID}/stop`, {});
     await this.server.reportEnd({ ID, NodeID });
     this.mirror.assign(job, allocation, undefined);
-    this.#record({ ...job, leaves: this.#clientIds.indexOf(NodeID) }, allocation, placed[allocation]?.NodeID);
+    this.#record(job, allocation, placed[allocation]?.NodeID);
   }
 
   #record(job: Job, allocation: number, clientId = ""): void {

@@ -321,6 +321,10 @@ export class ModelConsul {
       if (this.time.monoMs() - renewedAtMs >= 2 * ttlMs) this.#endSession(id);
   }
 
+  storedValue(key: string): Uint8Array | undefined {
+    return this.#get(key)?.value;
+  }
+
   /** Returns the agent through which the holder of the lock has created its session. */
   lockHolder(key: string): Agent | undefined {
     return this.#sessions.get(this.#get(key)?.session ?? "")?.agent;

@@ -4,6 +4,7 @@ import { generateScenario, type Scenario } from "../harness/controller-runs/gene
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
 import { generatePinned } from "../harness/controller-runs/pinned-groups.js";
 import { playScenario, type Run } from "../harness/controller-runs/play.js";
+import { generateRebalanced } from "../harness/controller-runs/rebalanced-jobs.js";
 import { generateTargetChange, playTargetChange } from "../harness/controller-runs/target-changes.js";
 import { generateTurnover } from "../harness/controller-runs/turnover.js";
 import { generateZones } from "../harness/controller-runs/zones.js";
@@ -29,6 +30,10 @@ test.each([...SEEDS.slice(0, 40), 912_092, 951_045, 954_005, 954_026])(
 test.each(SEEDS.slice(0, 60))("two controllers: all properties hold in run %i, with --spread", async (seed) => {
   const { violations } = await playScenario(generateZones(seed));
   expect(violations).toEqual([]);
+});
+
+test.each(SEEDS.slice(0, 40))("two controllers: run %i comes to rest after an outage or drains", async (seed) => {
+  expect((await playScenario(generateRebalanced(seed))).violations).toEqual([]);
 });
 
 test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in run %i, with pinned groups", async (seed) => {

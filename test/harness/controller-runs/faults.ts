@@ -40,7 +40,8 @@ function apply(
   const { nomad } = world;
   const random = seededRandom(seed);
   const group = pick(nomad.groups, random);
-  const client = pick(nomad.clients, random);
+  const drawn = pick(nomad.clients, random);
+  const client = (kind === "drain" && nomad.clients[victim ?? -1]) || drawn;
   const leader = controllers.find(({ node }) => node === world.leader) ?? pick(controllers, random);
   const deploy = () => nomad.deploy(group.spec.job, group);
   switch (kind) {

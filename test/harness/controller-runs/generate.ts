@@ -19,6 +19,8 @@ export interface JobSpec {
   namespace: string;
   followsRanks: boolean;
   leavesBadHosts: boolean;
+  /** True if the job has ibrl_rebalance. */
+  rebalances?: boolean;
 }
 
 export interface GroupSpec {
@@ -35,6 +37,10 @@ export interface GroupSpec {
   hasGuard?: boolean;
   /** True if the blocks are those of `policy render --spread`. */
   hasSpread?: boolean;
+  /** True if the group has none of the blocks of `policy render`. */
+  hasNoPolicy?: boolean;
+  /** What an even spread of the group's own is over. */
+  ownSpread?: "zone" | "client";
   /** True if the user has pasted the spread only after the first placement. */
   startsGathered?: boolean;
   checks: "consul" | "nomad" | "none";
@@ -98,7 +104,7 @@ export interface Fault {
   forMs: number | undefined;
   /** This seed chooses the fault's victims when it begins. */
   seed: number;
-  /** The node that a lossy or dead fault must hit. */
+  /** The node that a lossy or dead fault, or a drain, must hit. */
   node?: number;
 }
 

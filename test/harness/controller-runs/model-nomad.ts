@@ -9,7 +9,15 @@ import { seededRandom } from "../seeded-random.js";
 import type { ActiveFaults } from "./active-faults.js";
 import { Allocation, MIGRATE } from "./allocation.js";
 import { Deployment } from "./deployment.js";
-import { ALLOCATION_SIZE, type GroupSpec, type JobSpec, MAX_COUNT, MINUTE_MS, type Scenario } from "./generate.js";
+import {
+  ALLOCATION_SIZE,
+  type GroupSpec,
+  type JobSpec,
+  MAX_COUNT,
+  MINUTE_MS,
+  type Scenario,
+  zoneOf,
+} from "./generate.js";
 import type { Timeline } from "./timeline.js";
 
 export const POLICY = "near-db";
@@ -63,7 +71,12 @@ export class ModelNomad {
     private readonly timeline: Timeline,
   ) {
     this.clients = Array.from({ length: scenario.nodes }, (_, index) => createClient(uuid("c", index + 1), index, 1));
+    if (scenario.zones) for (const { index, meta } of this.clients) meta.set("zone", this.zoneOf(index));
     this.#scheduler = this.#newScheduler();
+  }
+
+  zoneOf(client: number): string {
+    return `zone-${zoneOf(client, this.scenario.zones?.count)}`;
   }
 
   /** Returns each group's clients if Nomad placed all groups now, without the blocks of IBRL. */
@@ -256,7 +269,6 @@ export class ModelNomad {
     const request = {
       ...this.#request(group),
       ...(spec.startsGathered && version === 0 && previous === undefined && { hasSpread: false }),
-      leaves: previous?.status === "failed" ? undefined : previous?.placed.client,
       failedOn: previous?.failedOn.slice(0, RESCHEDULE.rememberedClients) ?? [],
     };
     this.#scheduler.replace(request, index);
@@ -299,12 +311,13 @@ export class ModelNomad {
     const taken = group.spec.hasDistinctHosts ? this.live(group).map(({ placed }) => placed.client) : [];
     const allowed = group.spec.pinnedTo === undefined ? [...this.clients.keys()] : [group.spec.pinnedTo];
     const nodes = new Set(allowed.filter((client) => !taken.includes(client)));
-    const { name: id, hasSpread, hasGuard } = group.spec;
+    const { name: id, hasSpread, hasGuard, hasNoPolicy, ownSpread } = group.spec;
     return {
       id,
       count: group.count,
       size: ALLOCATION_SIZE,
-      isRanked: true,
+      isRanked: !hasNoPolicy,
+      ownSpread,
       hasSpread,
       hasGuard,
       datacenter: "*",
@@ -323,6 +336,7 @@ export class ModelNomad {
   #schedulerClients() {
     return this.clients.map(({ isDown, isEligible, meta }) => ({
       datacenter: "dc1",
+      zone: meta.get("zone"),
       isDown: isDown || !isEligible,
       rank: ranksInMeta(meta).get(POLICY),
       side: meta.get(`unique.ibrl.side.${POLICY}`),

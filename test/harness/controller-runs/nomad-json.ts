@@ -67,6 +67,7 @@ export function listedJobJson(spec: JobSpec, nomad: ModelNomad) {
     Stop: false,
     Meta: {
       ...(spec.followsRanks && { ibrl_follow_ranks: "true" }),
+      ...(spec.rebalances && { ibrl_rebalance: "true" }),
       ...(spec.leavesBadHosts && { ibrl_leave_bad_hosts: "true" }),
     },
   };
@@ -110,7 +111,9 @@ function otherTasksOf({ hasOtherTasks, hasProxy, serviceIn }: GroupSpec) {
   ];
 }
 
-function blocksJson({ hasGuard, hasSpread = false }: GroupSpec) {
+function blocksJson({ hasGuard, hasSpread = false, hasNoPolicy, ownSpread }: GroupSpec) {
+  const Attribute = ownSpread === "zone" ? "${meta.zone}" : "${node.unique.id}";
+  if (hasNoPolicy) return { Spreads: ownSpread && [{ Attribute, Weight: 100 }] };
   const { affinities, spreads } = rankBlocksJson(POLICY, { spread: hasSpread });
   return { Affinities: affinities, Spreads: hasGuard ? spreads : null };
 }

@@ -50,6 +50,8 @@ export async function playScenario(scenario: Scenario) {
       loans: loans?.borrowers.size ?? 0,
       crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],
       stopsOffPoorClients: judge.holdingBack.stopsOffPoorClients(),
+      rebalancingStops: judge.rebalancing.stops(),
+      evenGroups: recovery.evenGroups(),
       groups,
       maxOpenMoves: judge.maxOpenMoves,
       /** The time is undefined if the cluster has not recovered, or the leader has given up on a group. */
@@ -94,8 +96,12 @@ function startTicking(world: World, judge: Judge): void {
 async function awaitRecovery(world: World, judge: Judge, recovery: Recovery): Promise<number | undefined> {
   const stableForMs = world.scenario.zones ? SPREAD_STABLE_FOR_MS : STABLE_FOR_MS;
   let recoveryMs = 0;
+  let stops = judge.stops.length;
   for (let passedMs = 0; passedMs - recoveryMs < stableForMs; passedMs += RECOVERY_CHECK_INTERVAL_MS) {
     const open = await recovery.unrecovered();
+    // A cluster has come to rest only if nothing is stopped either.
+    if (judge.stops.length > stops) open.push("allocations are still being stopped");
+    stops = judge.stops.length;
     if (open.length > 0) recoveryMs = passedMs + RECOVERY_CHECK_INTERVAL_MS;
     if (recoveryMs > recovery.limitMs) {
       judge.report("recovery", open.join(", "));

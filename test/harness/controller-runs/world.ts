@@ -60,6 +60,13 @@ export class World {
     return entry ? parseLedger(entry.key, entry.value) : undefined;
   }
 
+  /** True if the leader has recorded its present move as one that rebalances. */
+  get isRebalancing(): boolean {
+    const value = this.consul.storedValue(ledgerKey("dc1"));
+    const goal = value && parseLedger(ledgerKey("dc1"), value).move?.goal;
+    return goal === "spread" || goal === "crowding";
+  }
+
   get hasDatabase(): boolean {
     return !this.faults.has("missing database") && !this.faults.isDead(this.database);
   }

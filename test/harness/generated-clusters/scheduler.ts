@@ -33,8 +33,8 @@ export interface Job {
   hasSpread?: boolean | undefined;
   /** False if the user has left the guard out of the blocks without the spread. */
   hasGuard?: boolean | undefined;
-  /** The client of the running allocation that this placement replaces. */
-  leaves?: number | undefined;
+  /** What an even spread of the job's own is over. */
+  ownSpread?: "zone" | "client" | undefined;
   /** With "*", the job may use all datacenters. */
   datacenter: string;
   /** The job's constraint or pool allows only the clients with these indices. */
@@ -50,6 +50,7 @@ export interface Client {
   isDown: boolean;
   rank: number | undefined;
   side?: string | undefined;
+  zone?: string | undefined;
   /** The client's rank by the policy with each selector. */
   ranksAmong?: ReadonlyMap<string, number | undefined>;
 }
@@ -131,7 +132,7 @@ export class Scheduler {
       const affinity = affinityScore(affinities, this.#rankOf(job, client));
       if (affinity !== 0 || this.config.countsZeroAffinity) parts.push(affinity);
     }
-    const boost = sumOf(spreads, (spread) => this.#targetBoost(job, client, spread));
+    const boost = sumOf(spreads, (spread) => this.#targetBoost(job, client, spread)) + this.#evenBoost(job, client);
     if (boost !== 0) parts.push(boost);
     return parts.reduce((sum, part) => sum + part) / parts.length;
   }
@@ -160,9 +161,21 @@ export class Scheduler {
     return boost;
   }
 
+  /** An even spread ignores its weight, and has no limit of 1. */
+  #evenBoost(job: Job, client: number): number {
+    if (job.ownSpread === undefined) return 0;
+    const valueOf = (one: number) => (job.ownSpread === "zone" ? this.clients[one]?.zone : one);
+    const used = this.nodesOf(job).flatMap((one) => (one === undefined ? [] : valueOf(one)));
+    if (used.length === 0) return 0;
+    const countOf = (value: (typeof used)[number]) => used.filter((one) => one === value).length;
+    const [own, min, max] = [countOf(valueOf(client)), Math.min(...used.map(countOf)), Math.max(...used.map(countOf))];
+    if (own !== min) return (min - own) / min;
+    return min === max ? -1 : (max - min) / min;
+  }
+
   readonly #bestOfSample: Choice = (job, feasible) => {
     const allowed = this.clients.filter((client, i) => isAllowed(client, i, job)).length;
-    const limit = job.isRanked ? SAMPLE_WITH_AFFINITIES : Math.max(2, Math.ceil(Math.log2(allowed)));
+    const limit = job.isRanked || job.ownSpread ? SAMPLE_WITH_AFFINITIES : Math.max(2, Math.ceil(Math.log2(allowed)));
     const sample: { client: number; score: number }[] = [];
     const skipped: typeof sample = [];
     for (const client of feasible) {

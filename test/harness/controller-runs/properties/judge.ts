@@ -10,10 +10,19 @@ import { falseFailure, harmViolation, openMoves } from "./harm.js";
 import { HoldingBack } from "./holding-back.js";
 import type { Loans } from "./loans.js";
 import { OneAtATime } from "./one-at-a-time.js";
+import { Rebalancing } from "./rebalancing.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 import { Sides } from "./sides.js";
 
-export const PROPERTIES = ["safety", "bounded harm", "recovery", "borrowed ranks", "sides", "holding back"] as const;
+export const PROPERTIES = [
+  "safety",
+  "bounded harm",
+  "recovery",
+  "borrowed ranks",
+  "sides",
+  "holding back",
+  "rebalancing",
+] as const;
 
 interface Violation {
   property: (typeof PROPERTIES)[number];
@@ -28,6 +37,7 @@ export class Judge {
   maxOpenMoves = 0;
   readonly sides: Sides | undefined;
   readonly holdingBack: HoldingBack;
+  readonly rebalancing: Rebalancing;
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
@@ -40,6 +50,7 @@ export class Judge {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
     this.#oneAtATime = new OneAtATime(world);
+    this.rebalancing = new Rebalancing(world);
     this.holdingBack = new HoldingBack(world);
     this.sides = world.scenario.zones && new Sides(world, this.holdingBack);
   }
@@ -51,6 +62,7 @@ export class Judge {
     this.#oneAtATime.observe();
     this.sides?.observe();
     this.holdingBack.observe();
+    this.rebalancing.observe();
     this.report("borrowed ranks", this.loans?.violations()[0]);
     if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {
@@ -67,8 +79,9 @@ export class Judge {
     this.report("safety", this.#safety.violation(stop, stops));
     this.report("safety", this.#oneAtATime.violation(stop));
     this.report("bounded harm", harmViolation(stop, stops, world));
-    this.report("borrowed ranks", this.loans?.stopViolation(stop));
-    this.report("sides", this.sides?.violation(stop, stops));
+    if (!world.isRebalancing) this.report("borrowed ranks", this.loans?.stopViolation(stop));
+    if (world.isRebalancing) this.report("rebalancing", this.rebalancing.violation(stop));
+    else this.report("sides", this.sides?.violation(stop, stops));
     const isOutward = this.sides?.crossings.some((one) => one.allocation === allocation && one.isOutward) === true;
     this.report("holding back", this.holdingBack.violation(stop, isOutward));
     stops.push(stop);

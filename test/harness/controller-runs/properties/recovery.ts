@@ -7,6 +7,7 @@ import type { Allocation } from "../allocation.js";
 import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
 import type { World } from "../world.js";
+import { evenerClients } from "./rebalancing.js";
 import { DEFAULT_MIN_HEALTHY } from "./safety.js";
 
 /** At worst, these waits follow one another after the last fault. */
@@ -27,6 +28,8 @@ const RECOVERY_MS = {
 };
 
 const GIVING_UP = new Set<string | undefined>(["too-many-misses", "no-lasting-gain"]);
+
+const RESTING = new Set<string | undefined>(["rebalancing-missed", "rebalancing-given-up"]);
 
 export class Recovery {
   #stays: Following["stays"] = [];
@@ -62,6 +65,19 @@ export class Recovery {
       busiest: busiestOf(nomad.live(group).map(({ placed }) => placed.client)),
       busiestAlone: busiestOf(alone.get(group)),
     }));
+  }
+
+  /** Says for each group without a policy whether it has ended up even. */
+  evenGroups(): boolean[] {
+    return this.world.nomad.groups.filter(({ spec }) => spec.hasNoPolicy).map((group) => this.#isEven(group));
+  }
+
+  #isEven(group: ModelGroup): boolean {
+    const { nomad } = this.world;
+    if (group.count <= (group.spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return true;
+    return nomad
+      .live(group)
+      .every(({ placed }) => evenerClients(nomad, group, placed.client, nomad.feasible(group)).length === 0);
   }
 
   #staysOf(group: ModelGroup): Following["stays"] {
@@ -110,8 +126,11 @@ export class Recovery {
     if (spec.pinnedTo !== undefined) return [];
     const healthy = this.world.nomad.live(group).filter((one) => one.isHealthy && one.version === version);
     if (healthy.length < count) return [`${healthy.length} of ${count} allocations of ${spec.name} are healthy`];
-    if (!follows(group) || this.#nearClients === 0) return [];
     const stays = this.#staysOf(group);
+    const isResting = stays.some(({ code }) => RESTING.has(code));
+    if (spec.hasNoPolicy) return isResting || this.#isEven(group) ? [] : [`${spec.name} is uneven`];
+    if (stays.some(({ code }) => code === "waiting-to-rebalance")) return [`${spec.name} waits to be rebalanced`];
+    if (!follows(group) || this.#nearClients === 0) return [];
     const hasLoads = this.world.scenario.loads !== undefined;
     if (hasLoads && stays.some(({ code }) => code === "retry-backoff")) return [`${spec.name} waits for another try`];
     if (isSpread(group)) {
@@ -124,21 +143,23 @@ export class Recovery {
     return healthy.filter((one) => this.#canFollow(one, healthy)).map(({ label }) => `${label} has not followed`);
   }
 
-  /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node with fewer of its group. */
+  /** A far allocation can follow if Nomad would place its replacement near. From rank 2, it needs a node with fewer of its group, and it never joins all its siblings. */
   #canFollow(allocation: Allocation, group: readonly Allocation[]): boolean {
     const { nomad } = this.world;
     const { client, index } = allocation.placed;
     const servesAlone = allocation.placed.group.hasStandbys && index === 0 && group.length > 1;
     if (this.#isNear(client) || servesAlone) return false;
     const countOn = (node: number) => group.filter(({ placed }) => placed.client === node).length;
-    const isTaken = (node: number) => nomad.rankOf(client) === 2 && countOn(node) >= countOn(client);
+    const hasAllSiblings = (node: number) => group.length > 1 && countOn(node) === group.length - 1;
+    const isTaken = (node: number) =>
+      hasAllSiblings(node) || (nomad.rankOf(client) === 2 && countOn(node) >= countOn(client));
     return nomad.likelyReplacements(allocation).every((node) => this.#isNear(node) && !isTaken(node));
   }
 }
 
 function follows({ spec, count }: ModelGroup): boolean {
   const lacksCheck = spec.checks === "none" && spec.hasProxy && count > 1;
-  return spec.job.followsRanks && !lacksCheck && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
+  return spec.job.followsRanks && !spec.hasNoPolicy && !lacksCheck && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
 }
 
 function isSpread({ spec, count }: ModelGroup): boolean {

@@ -41,7 +41,7 @@ export class Safety {
   #wrongTime({ allocation, atMs }: Stop): string | undefined {
     const { nomad, pause } = this.world;
     const { job, name } = allocation.placed.group;
-    if (!job.followsRanks && !job.leavesBadHosts) return "hits a job that has not opted in";
+    if (!job.followsRanks && !job.rebalances && !job.leavesBadHosts) return "hits a job that has not opted in";
     if (atMs - pause.sinceMs > UNNOTICED_MS && atMs < pause.untilMs) return "ignores the operator's pause";
     const deployment = nomad.deployments.get(job);
     if (!deployment?.isActive || !deployment.covers(name) || atMs - deployment.beganAtMs <= UNNOTICED_MS)

@@ -1,6 +1,7 @@
 import { generateScenario, type Scenario } from "../../../harness/controller-runs/generate.js";
 import { generatePinned } from "../../../harness/controller-runs/pinned-groups.js";
 import { playScenario } from "../../../harness/controller-runs/play.js";
+import { generateRebalanced } from "../../../harness/controller-runs/rebalanced-jobs.js";
 import { generateZones } from "../../../harness/controller-runs/zones.js";
 
 /** Each run fails without the safeguard for its fault. After a change of the generator, choose such seeds again. */
@@ -42,6 +43,12 @@ describe("two controllers in generated runs", () => {
     const { violations, stops } = await playScenario(generatePinned(3));
     expect(violations).toEqual([]);
     expect(stops).toBeGreaterThan(1);
+  });
+
+  test("all properties hold in a run whose groups are rebalanced after an outage and a round of drains", async () => {
+    const { violations, rebalancingStops, evenGroups } = await playScenario(generateRebalanced(2));
+    expect([violations, evenGroups]).toEqual([[], [true, true, true]]);
+    expect(rebalancingStops.length).toBeGreaterThan(0);
   });
 
   test("a seed gives the same run again", async () => {

@@ -173,6 +173,18 @@ describe("rebalancing", () => {
     );
   });
 
+  test("finishes a move whose goal and record a leader of release 0.13 has dropped, before it begins the next", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    await model.passSeconds(320);
+    const { replacing = [], actions } = await model.ledger();
+    expect(replacing).toMatchObject([{ goal: "spread", rankReason: expect.any(String) as string }]);
+    for (const move of replacing) delete move.goal;
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, replacing }));
+    model.startFollowingLeader();
+    await model.passSeconds(240);
+    expect([model.calls.length, await nodesAfterMinutes(7)]).toEqual([1, "123456"]);
+  });
+
   test("records one move in a dry run, and makes none", async () => {
     const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, rebalance: "dry-run" });
     expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual(["112344", ["dry-run", "dry-run-queued"]]);
