@@ -254,7 +254,8 @@ describe("with Nomad as a service on each host", () => {
 
       const healedAtMs = Date.now();
       await Promise.all(zone.map((host) => host.heal()));
-      for (const { name } of zone) await expectMessage(new RegExp(`RESOLVED.*${name} was (down|cut off)`));
+      for (const { name } of zone) await expectMessage(new RegExp(`RESOLVED[^]*${name} was (down|cut off)`));
+      await expectMessage(/^RESOLVED.*Zone west was down or cut off/);
       expect(texts().join()).not.toContain("No recovery was seen");
       const outages = (await faultsOn(reader)).filter(({ kind, scope }) => kind === "no-answer" && scope === "host");
       expect(outages).toHaveLength(2);
