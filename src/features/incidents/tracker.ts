@@ -98,6 +98,10 @@ class Round {
       if (this.#isSteady(fault)) this.#continue({ ...part, finding: fault.finding }, fault);
       return true;
     }
+    // The stored list of a large boundary's nodes is cut short, so its links are also recognized by their start.
+    const beganWith = (one: Incident): boolean => isOngoing(one) && Math.abs(one.lastSinceMs - sinceMs) < LOCATING_MS;
+    const isLink = fault.finding.scope === "link";
+    if (isLink && [...this.#open.values()].some((one) => beganWith(one) && this.#isSplitInto(one, fault))) return true;
     // The ongoing incidents come first. One that no fault continues would end.
     const wholes = this.#related(fault, "narrower").sort((a, b) => Number(isOngoing(b)) - Number(isOngoing(a)));
     return wholes.some((whole) => {

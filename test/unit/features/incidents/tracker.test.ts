@@ -260,7 +260,9 @@ describe("trackIncidents", () => {
     const night = new Night().pass(60, fault(["a", "b", "c", "d"], 0, { scope: "boundary", sides }));
     const links = [fault(["a", "c"], 0), fault(["b", "d"], 0)];
     night.rest.statusOf = () => "ongoing";
-    expect(night.pass(600, ...links).incidents).toMatchObject([{ finding: { scope: "boundary" } }]);
+    expect(night.pass(600, ...links, fault(["a", "cut-from-the-list"], 0)).incidents).toMatchObject([
+      { finding: { scope: "boundary" } },
+    ]);
     night.rest.statusOf = ({ finding }) => (finding.scope === "link" ? "ongoing" : "ended");
     const ongoing = night.pass(180, ...links).incidents.filter(({ untilMs }) => untilMs === undefined);
     expect(ongoing.map(({ finding }) => finding.scope)).toEqual(["link", "link"]);
