@@ -1,6 +1,7 @@
 /**
  * Holds back the faults that a lossy boundary brings with it, so that the boundary's incident is the only one. Each is
- * reported if it outlasts its wait, or the loss.
+ * reported if it outlasts its wait, or the loss. A new writer begins the waits again, so a lossy link beside a lossy
+ * node can go unreported if the writer keeps changing while it lasts.
  */
 import { FAR_WORSE_FACTOR } from "../../beacon/diagnosis/evidence/link-state.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";

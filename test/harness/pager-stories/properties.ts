@@ -117,10 +117,13 @@ export const PROPERTIES: Record<string, (night: Night) => string[]> = {
       .filter((fault) => fault.what === "down" && nodesOf(fault).length > 1)
       .flatMap((fault) => {
         const keys = keysOf(fault);
-        const firing = heard.filter(
-          ({ status, finding, minute }) =>
-            status === "firing" && isDuring(fault, minute) && keys.includes(keyOf(finding)),
-        );
+        // A message about an outage that has ended is about an earlier fault of the node.
+        const firing = heard
+          .filter(({ finding }) => finding.untilMs === null)
+          .filter(
+            ({ status, finding, minute }) =>
+              status === "firing" && isDuring(fault, minute) && keys.includes(keyOf(finding)),
+          );
         // A new sender can repeat a message, so only the first word on each node counts.
         const { size } = new Set(new Map(firing.toReversed().map(({ id, post }) => [id, post])).values());
         return size > 1 ? `${size} messages` : [];
