@@ -49,8 +49,9 @@ const readPinsAndPolicies = () =>
 const allocationsOfJob = async () => (await lab.running("api")).map(({ ID }) => ID);
 
 step("the last release stores keys, a policy, a bill and an open incident", async () => {
+  // KV keeps the reports of 24 periods, which must outlast the test.
   await lab.run(
-    `${oldCommand} install --yes ${CERTIFICATE_FLAGS} --traffic-meter nft --set usage-period=20s`,
+    `${oldCommand} install --yes ${CERTIFICATE_FLAGS} --traffic-meter nft --set usage-period=40s`,
     "consul services register -name postgres -tag primary -port 5432",
     `${oldCommand} policy put near-pg --near primary.postgres`,
   );
