@@ -188,7 +188,7 @@ describe("jobs with the blocks of near-db", () => {
     await zoned.fill(({ name }) => (zoned.zoneOf(name) === "b" ? 0.97 : 0.2));
     const before = { api: await idsOf("api"), single: await idsOf("single"), plain: await idsOf("plain") };
     await moveDatabase("b");
-    await eventually(async () => expect(JSON.stringify(await zoned.ledger())).toContain("has room"), PATIENTLY);
+    await eventually(async () => expect(JSON.stringify(await zoned.ledger())).toContain("does not fit on"), PATIENTLY);
     expect(await explain("api", "--namespace=shop")).toMatch(/The allocation does not fit on .*exhausted/);
     expect(await idsOf("api")).toEqual(before.api);
 

@@ -121,7 +121,8 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     Type: "service",
     Version: 0,
     Datacenters: [datacenter],
-    Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" },
+    // These clusters measure the ranks, so nothing else must cause a stop.
+    Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true", ibrl_rebalance: "false" },
     TaskGroups: [
       {
         Name: "web",
