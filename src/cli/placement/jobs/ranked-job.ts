@@ -1,4 +1,4 @@
-/** Finds the jobs that have the blocks of `policy render`, through a sidecar or with the user's own NOMAD_* variables. */
+/** Finds the jobs that `cluster explain` shows, through a sidecar or with the user's own NOMAD_* variables. */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { NomadError } from "../../../agents/nomad/api.js";
@@ -48,10 +48,7 @@ export async function findRankedJob(
     if (error.code === "permission") throw new UsageError(failure);
     return failure;
   }
-  if (job === undefined) return `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
-  return job.rankings.length > 0
-    ? job
-    : "The Nomad job with this name contains no affinity or spread blocks from `hypercore policy render`.";
+  return job ?? `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
 }
 
 function readFromNomad(name: JobName, consul?: ConsulApi): Promise<RankedJob | undefined> {
