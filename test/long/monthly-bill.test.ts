@@ -78,7 +78,7 @@ async function send(mib: number): Promise<void> {
 /** Checks the dollars of both jobs and both nodes, for uploads of this many MiB. */
 async function expectBill(range: readonly string[], jobMib: number, remainderMib: number): Promise<void> {
   const [jobs, nodes] = await Promise.all([
-    usage(...range, "--by=node,job"),
+    usage(...range, "--by=node,job", "--no-remainder"),
     usage(...range, "--by=node", "--remainder", "--consul"),
   ]);
   for (const [document, mib] of [
@@ -143,6 +143,7 @@ test(
           "cluster",
           "usage",
           "--json",
+          "--remainder",
           ...range,
         );
         expect(JSON.parse(stdout)).toMatchObject({ rejected: [], total: { bytesOut, amountUsd } });

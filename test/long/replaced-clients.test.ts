@@ -203,7 +203,9 @@ step("the bill has every period that a machine has published", async () => {
   lab.note(`${failedCalls().length} of ${caller.outcomes().length} calls failed`);
   await eventually(
     async () => {
-      const { stdout } = await lab.attempt("hypercore cluster usage --consul --since last-month --by node --json");
+      const { stdout } = await lab.attempt(
+        "hypercore cluster usage --consul --since last-month --by node --no-remainder --json",
+      );
       await collectReports();
       const published: Record<string, number> = {};
       for (const [key, bytes] of publishedBytes) {

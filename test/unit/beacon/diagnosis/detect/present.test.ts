@@ -172,10 +172,9 @@ describe("linksOf: current values", () => {
     ]);
   });
 
-  test("uses the active fault of an end with release 0.2, and the other end's values once it has ended", () => {
-    expect(linksOf(pair({ faults: [SLOW] }, {}), NOW_MS)[0]?.rtt?.p50Us).toBe(90_000);
-    const over: LinkFault = { what: "loss", sinceMs: SINCE_MS, untilMs: NOW_MS - 5_000, lossRatio: 0.5 };
-    expect(linksOf(pair({ received: 48, faults: [over] }, { present: now(900) }), NOW_MS)[0]?.lossRatio).toBe(0);
+  test("uses the window of an end that has no current values", () => {
+    const [link] = linksOf(pair({ received: 48 }, { present: now(900) }), NOW_MS);
+    expect(link).toMatchObject({ lossRatio: 0.25, rtt: { p50Us: 10_000 } });
   });
 
   test.each([undefined, NOW_MS + 60_000])(

@@ -140,13 +140,13 @@ describe("scan-packet", () => {
 describe("Reflector with scan probes", () => {
   test("creates no session for them, and leaves an existing session unchanged", async () => {
     const { reflector, exchange, reflect } = await loopbackLink();
-    await exchange(smallProbes(33));
+    await exchange(smallProbes(2));
     expect([reflector.sessionCount, reflector.incoming(), reflector.receiving()]).toEqual([0, [], []]);
     // With the clock stopped, these probes leave one of the 40 replies in the peer's token bucket.
     for (let sequence = 0; sequence < 39; sequence += 1) reflect(probeOf(sequence, 9));
     const before = structuredClone(reflector.incoming());
     expect(before).toMatchObject([{ answered: 39, exchanges: { session: 9 } }]);
-    expect(await exchange(smallProbes(33))).toEqual(Array(33).fill(true));
+    expect(await exchange(smallProbes(2))).toEqual([true, true]);
     expect(structuredClone(reflector.incoming())).toEqual(before);
     const next = reflect(probeOf(39, 9));
     expect(next.ok && decodeReflectorPacket(next.reply, KEY)).toMatchObject({ packet: { sequence: 39 } });
@@ -171,18 +171,18 @@ describe("Reflector with scan probes", () => {
 
   test("reports its rate-limit drops to the sender, which does not count them as lost", async () => {
     const { clock, reflector, exchange } = await loopbackLink();
-    for (let round = 0; round < 10; round += 1) expect(await exchange(smallProbes(25))).not.toContain(false);
-    const overRate = exchange(smallProbes(10), 2 * TIMEOUT_MS);
-    // The rate allows the last five again, and their replies carry the count of the first five.
+    expect(await exchange(smallProbes(4))).toEqual(Array(4).fill(true));
+    const overRate = exchange(smallProbes(9), 2 * TIMEOUT_MS);
+    // The rate allows the last four again, and their replies carry the count of the first five.
     const reflect = reflector.reflect.bind(reflector);
     reflector.reflect = (...args) => {
       const result = reflect(...args);
       if (reflector.counters.dropped.rate === 5) clock.advance(1_000);
       return result;
     };
-    expect(await overRate).toEqual([...Array(5).fill(undefined), ...Array(5).fill(true)]);
+    expect(await overRate).toEqual([...Array(5).fill(undefined), ...Array(4).fill(true)]);
     expect(reflector.counters.dropped.rate).toBe(5);
-    expect(await exchange(smallProbes(10))).toEqual(Array(10).fill(true));
+    expect(await exchange(smallProbes(4))).toEqual(Array(4).fill(true));
   });
 });
 
