@@ -16,8 +16,8 @@ export interface Health extends Since {
 /** Holds a client's health by one policy, which can find fault with a client whose node is good. */
 interface History {
   since: Since | undefined;
-  /** The reason why the client is not healthy yet. Its outage during a drain is no fault. */
-  outage: "fault" | "drain" | undefined;
+  /** The outage from which the client has not recovered yet. Its start and its drains are planned, and no faults. */
+  outage: "fault" | "planned" | undefined;
   /** The time at which each fault was last seen. */
   faultsAtMonoMs: number[];
 }
@@ -33,7 +33,9 @@ interface Observed {
 /** A client could fail and return unnoticed in a longer gap between two observations. */
 const MAX_GAP_MS = 60_000;
 const FORGET_FAULT_AFTER_MS = 6 * 3_600_000;
-const NO_HISTORY: History = { since: undefined, outage: undefined, faultsAtMonoMs: [] };
+/** A returning client can look healthy for a moment before its sidecar has restarted. That is still the same outage. */
+const RECOVERED_AFTER_MS = 60_000;
+const NO_HISTORY: History = { since: undefined, outage: "planned", faultsAtMonoMs: [] };
 
 export class ClientHealth {
   #byId = new Map<string, Observed>();
@@ -106,9 +108,12 @@ function stateOf(client: RankedClient, policy: string, node: NodeCondition | und
 
 function historyAfter({ since, outage, faultsAtMonoMs }: History, state: State, now: Since): History {
   const recent = faultsAtMonoMs.filter((atMs) => now.sinceMonoMs - atMs < FORGET_FAULT_AFTER_MS);
-  if (state === "healthy") return { since: since ?? now, outage: undefined, faultsAtMonoMs: recent };
+  if (state === "healthy") {
+    const hasRecovered = now.sinceMonoMs - (since ?? now).sinceMonoMs >= RECOVERED_AFTER_MS;
+    return { since: since ?? now, outage: hasRecovered ? undefined : outage, faultsAtMonoMs: recent };
+  }
   if (state === "unproven") return { since: undefined, outage, faultsAtMonoMs: recent };
-  if (state === "drain" || outage === "drain") return { since: undefined, outage: "drain", faultsAtMonoMs: recent };
+  if (state === "drain" || outage === "planned") return { since: undefined, outage: "planned", faultsAtMonoMs: recent };
   const earlier = outage === "fault" ? recent.slice(0, -1) : recent;
   return { since: undefined, outage: "fault", faultsAtMonoMs: [...earlier, now.sinceMonoMs] };
 }
