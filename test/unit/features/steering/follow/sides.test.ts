@@ -404,9 +404,10 @@ describe("an outward move to a far client that has been faulty", () => {
       Object.assign(model, { ranks: [1, 1, 3], sides: "nnf" });
     };
     model.pause.isPaused = true;
+    await nodesAfterMinutes(2);
     for (let earlier = 1; earlier < faults; earlier++) {
       await fail();
-      await nodesAfterMinutes(1);
+      await nodesAfterMinutes(2);
     }
     await model.passSeconds(60 * restMinutes);
     await fail();
