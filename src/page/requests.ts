@@ -37,15 +37,20 @@ export async function fetchJson<T>(
   path: string,
   { body, timeoutMs = TIMEOUT_MS }: { body?: string; timeoutMs?: number } = {},
 ): Promise<T> {
-  const timeout = AbortSignal.timeout(timeoutMs);
+  // AbortSignal.timeout() would keep each finished request in memory until its time is up.
+  const timeout = new AbortController();
+  const timer = setTimeout(() => timeout.abort(), timeoutMs);
   let response: Response | undefined;
   let json: T & { error?: string };
   try {
-    response = await fetch(path, { signal: timeout, ...(body !== undefined && { method: "POST", body }) });
+    response = await fetch(path, { signal: timeout.signal, ...(body !== undefined && { method: "POST", body }) });
     json = (await response.json()) as typeof json;
   } catch {
-    if (timeout.aborted) throw new RequestError(`The server did not answer within ${formatDuration(timeoutMs)}.`);
+    if (timeout.signal.aborted)
+      throw new RequestError(`The server did not answer within ${formatDuration(timeoutMs)}.`);
     throw new RequestError(response?.ok === false ? `The request failed with status ${response.status}.` : NO_ANSWER);
+  } finally {
+    clearTimeout(timer);
   }
   if (!response.ok) throw new RequestError(json.error ?? response.statusText, response.status);
   return json;
