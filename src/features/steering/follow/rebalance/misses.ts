@@ -51,13 +51,16 @@ function outcomeOf(move: LastMove, groupName: string, followed: FollowedJob): "o
   if (replacements.some(({ status }) => status === "failed")) return "miss";
   if (move.hasGained) return "gain";
   const layout = layoutOf(groupName, followed);
-  const chosenId = replacements.find(({ isLive }) => isLive)?.clientId;
-  if (chosenId === undefined || layout === undefined) return "open";
-  const [from, to] = [move.clientId, chosenId].map((id) => clients.find((client) => client.id === id));
+  const chosen = replacements.find(({ isLive }) => isLive);
+  if (chosen?.clientId === undefined || layout === undefined) return "open";
+  const [from, to] = [move.clientId, chosen.clientId].map((id) => clients.find((client) => client.id === id));
   if (from === undefined || to === undefined) return "miss";
   if (rankOf(to, layout.policy) === undefined) return "open";
   const before = { ...layout, used: layout.used.with(layout.used.indexOf(to), from) };
-  return hasReached(goal, measuresOf(before), from, to) ? "gain" : "miss";
+  if (hasReached(goal, measuresOf(before), from, to)) return "gain";
+  // Once something else, such as a drain, has changed the group, its layout no longer shows what this move has done.
+  const hasNewer = all.some(({ group, createIndex }) => group === groupName && createIndex > chosen.createIndex);
+  return hasNewer || layout.used.length < layout.group.count ? "void" : "miss";
 }
 
 /** Returns a reason if the group's misses keep it from being rebalanced now. */

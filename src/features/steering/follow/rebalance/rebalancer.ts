@@ -65,10 +65,13 @@ export class Rebalancer {
     const ofGroup = this.waits
       .of(followed.job)
       .filter((wait) => isRebalancing(wait.candidate.goal) && wait.candidate.group === candidate.group);
+    // Nomad does not know which goal a stop serves, so it can choose the target of any of the group's allocations.
+    const others = ofGroup.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : []));
+    const likely = new Set([...targets, ...others]);
     return (
       reasonToGiveWay(candidate, this.waits.all()) ??
       reasonToAwaitCalm(candidate, around) ??
-      reasonToAwaitTargets(candidate, targets, ofGroup, around)
+      reasonToAwaitTargets(candidate, [...likely], ofGroup, around)
     );
   }
 

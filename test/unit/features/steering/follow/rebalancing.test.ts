@@ -279,6 +279,15 @@ describe("rebalancing waits", () => {
     expect(await nodesAfterMinutes(3)).toBe("123456");
   });
 
+  test("for a client that has returned, also with a move that has another target", async () => {
+    const { model, nodesAfterMinutes } = cluster({ onNodes: [1, 1, 1, 1, 3, 3], zones: "aabc" });
+    model.setNode(4, "unresponsive");
+    await nodesAfterMinutes(3);
+    model.setNode(4, "good");
+    expect(await nodesAfterMinutes(4.5)).toBe("111133");
+    expect(await nodesAfterMinutes(4)).toBe("113344");
+  });
+
   test.each([
     { group: PLAIN, ends: "112" },
     { group: { ...PLAIN, Spreads: [...PLAIN.Spreads, ...BY_ZONE.Spreads] }, ends: "111" },
@@ -319,6 +328,17 @@ describe("a miss of rebalancing", () => {
     job.group = { Spreads: [spreadOn(ZONE, { c: 34 })] };
     await nodesAfterMinutes(1);
     expect(model.calls).toHaveLength(4);
+  });
+
+  test("is not counted if other allocations have moved before the leader could judge the move", async () => {
+    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: "aabc" });
+    while (model.calls.length === 0) await model.passSeconds(1);
+    const other = live().find(({ clientId }) => clientId === "client-3")!;
+    job.allocations.push({ ...other, id: "drained", clientId: "client-4" });
+    other.isLive = false;
+    await nodesAfterMinutes(1);
+    expect(await model.stayCodes()).not.toContain("rebalancing-missed");
+    expect(await nodesAfterMinutes(7)).toBe("234");
   });
 
   test("is forgotten after a day", async () => {
