@@ -109,7 +109,9 @@ const REASONS = {
   transient: {
     "old-version": () => "The allocation does not run the job's current version.",
     "group-incomplete": () => "The group is being deployed, or one of its allocations is missing.",
-    deploying: () => "The move waits until the job's deployment has ended.",
+    deploying: () =>
+      "The move waits until the job's deployment has ended. " +
+      "If Nomad cannot place one of its groups, make room for that group, or set its count to 0.",
     paused: () => "An operator has paused all moves.",
     queued: () => "The allocation is waiting for its turn, because a job moves one allocation at a time.",
     moving: () => "The allocation is being moved.",
