@@ -133,6 +133,8 @@ export class ImitatedClient {
       Meta: this.#meta,
       Attributes: {
         ...this.#fingerprint,
+        "driver.docker": "1",
+        "driver.exec": "1",
         "kernel.name": "linux",
         "nomad.version": "1.11.3",
         "consul.version": "1.16.3",
