@@ -598,6 +598,11 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
   await withPage(
     { hosts: 5 },
     async (page, { show, hold, states }) => {
+      // Up to six earlier histories are alive at any moment. Full ones have 870 objects each, which would hide a small leak.
+      const moment = { p50Us: 500, p95Us: 600, toLossRatio: 0, fromLossRatio: 0 };
+      const moments = [...Array<null>(286).fill(null), moment, moment];
+      await page.route(/\/page\/day\?/, (route) => route.fulfill({ json: { moments } }));
+      await page.reload();
       const session = await page.context().newCDPSession(page);
       const says = (text: string) =>
         eventually(async () => expect(await page.locator(".who").innerText()).toBe(text), { timeoutMs: 60_000 });
