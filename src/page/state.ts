@@ -32,7 +32,7 @@ export const isStarting = signal(false);
 
 const STALE_AFTER_MS = 10_000;
 const STALE_EXTRA_MS_PER_HOST = 30;
-/** This is the time of several updates. Large clusters are updated less often. */
+/** A state is stale after several missed updates. Larger clusters send theirs less often. */
 const staleAfterMs = computed(() => STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0));
 export const isStale = computed(() => isStarting.value || stateAgeMs.value > staleAfterMs.value);
 

@@ -58,7 +58,7 @@ function outcomeOf(move: LastMove, groupName: string, followed: FollowedJob): "o
   if (rankOf(to, layout.policy) === undefined) return "open";
   const before = { ...layout, used: layout.used.with(layout.used.indexOf(to), from) };
   if (hasReached(goal, measuresOf(before), from, to)) return "gain";
-  // Once something else, such as a drain, has changed the group, its layout no longer shows what this move has done.
+  // If something else, such as a drain, has changed the group too, its layout says nothing about this move.
   const hasNewer = all.some(({ group, createIndex }) => group === groupName && createIndex > chosen.createIndex);
   return hasNewer || layout.used.length < layout.group.count ? "void" : "miss";
 }
