@@ -65,6 +65,8 @@ interface ModelJob {
   deployment?: string;
   /** The group that the deployment lists. The default is the job's own, "web". */
   deployedGroup?: string;
+  /** A further group of the deployment, for which Nomad finds no node. */
+  unplacedGroup?: string;
   /** Added to the task group, in the format of Nomad's JSON API. */
   group?: object;
   /** Fields that are added to the job, or replace its own. */
@@ -380,8 +382,10 @@ export class EligibilityModel {
         return responding(allocations.map((one, index) => this.#documentOf(one, index))).allocations(name);
       },
       deployingGroups: async (name) => {
-        const { deployment, deployedGroup = "web" } = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
-        const document = deployment === undefined ? null : { Status: deployment, TaskGroups: { [deployedGroup]: {} } };
+        const job = await read(`deployment ${name.jobId}`, () => jobOf(name.jobId));
+        const { deployment: Status, deployedGroup = "web", unplacedGroup } = job;
+        const unplaced = unplacedGroup && { [unplacedGroup]: { DesiredTotal: 2, PlacedAllocs: 0 } };
+        const document = Status === undefined ? null : { Status, TaskGroups: { [deployedGroup]: {}, ...unplaced } };
         return responding(document).deployingGroups(name);
       },
       registrations: async (name) => {

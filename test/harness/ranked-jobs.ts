@@ -25,33 +25,30 @@ export function waitForRanks(cluster: LocalCluster, policy: string, expected: st
 }
 
 /** Submits a job with `nomad job run`. A task that fails is rescheduled after five seconds. */
-export function runJobFile(
-  cluster: LocalCluster,
-  name: string,
-  count: number,
-  blocks: string,
-  script = "exec sleep 3600",
-) {
-  const input = `job "${name}" {
-    ${blocks}
-    group "work" {
-      count = ${count}
-      update { max_parallel = 0 }
-      restart { attempts = 0 }
-      reschedule { delay = "5s" }
-      task "main" {
-        driver = "raw_exec"
-        config {
-          command = "/bin/sh"
-          args    = ["-c", "${script}"]
-        }
-        resources {
-          cpu    = 20
-          memory = 20
-        }
+export function runJobFile(cluster: LocalCluster, name: string, count: number, blocks: string, script?: string) {
+  const settings = 'update { max_parallel = 0 }\nrestart { attempts = 0 }\nreschedule { delay = "5s" }';
+  submitJobFile(cluster, `job "${name}" {\n${blocks}\n${groupBlock("work", count, settings, script)}\n}`);
+}
+
+export function groupBlock(name: string, count: number, settings = "", script = "exec sleep 3600"): string {
+  return `group "${name}" {
+    count = ${count}
+    ${settings}
+    task "main" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "${script}"]
+      }
+      resources {
+        cpu    = 20
+        memory = 20
       }
     }
   }`;
+}
+
+export function submitJobFile(cluster: LocalCluster, input: string): void {
   const env = plainEnvironment({ NOMAD_ADDR: nomadOf(cluster).httpUrl });
   execFileSync(cluster.nomadBinary?.path ?? "", ["job", "run", "-detach", "-"], { input, env, stdio: "pipe" });
 }

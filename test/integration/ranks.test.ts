@@ -6,7 +6,7 @@ import { rankBlocks } from "../../src/features/steering/ranks/blocks.js";
 import { runCli } from "../harness/built-cli.js";
 import { eventually, runsSecured, startTestCluster, stopTestCluster } from "../harness/cluster.js";
 import { preferringNewerNomad } from "../harness/job-lab.js";
-import { runJobFile, runningOn, waitForRanks } from "../harness/ranked-jobs.js";
+import { groupBlock, runJobFile, runningOn, submitJobFile, waitForRanks } from "../harness/ranked-jobs.js";
 
 const TIMEOUT_MS = 300_000;
 let cluster: LocalCluster;
@@ -83,6 +83,25 @@ test.each([
     // The shipped ACL policies do not let a sidecar read the service.
     const expected = runsSecured ? '"db"' : 'targets the service "db", but it has no healthy instance in Consul';
     await eventually(async () => expect((await hypercore(...command.split(" "))).stderr).toContain(expected));
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "cluster explain names the group that keeps a deployment from ending, until its count is 0",
+  async () => {
+    const nowhere = 'constraint {\nattribute = "${node.unique.name}"\nvalue = "retired"\n}';
+    const submit = (count: number) => {
+      const groups = [groupBlock("web", 3), groupBlock("archive", count, nowhere)];
+      const blocks = [rankBlocks("cost-optimized"), 'meta { ibrl_follow_ranks = "true" }', ...groups];
+      submitJobFile(cluster, `job "gallery" {\n${blocks.join("\n")}\n}`);
+    };
+    const explained = async () => (await hypercore("cluster", "explain", "gallery")).stdout.replaceAll(/\s+/g, " ");
+    submit(1);
+    await runningOn(cluster, "gallery", 3);
+    expect(await explained()).toContain("cannot end, because Nomad finds no node for the group archive.");
+    submit(0);
+    await eventually(async () => expect(await explained()).toMatch(/^(?!.*cannot end).*group web: 3 of 3/));
   },
   TIMEOUT_MS,
 );

@@ -138,7 +138,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
-    deployingGroups: async () => [],
+    deployingGroups: async () => ({ all: [], unplaced: [] }),
     planAllocations: async ({ jobId }, { count, clientIds }) => {
       scheduler.clients = running.clients();
       const withRoom = scheduler

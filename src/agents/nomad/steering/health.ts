@@ -125,11 +125,27 @@ export function isActiveDeployment(value: unknown): boolean {
   return value !== null && !["successful", "failed", "cancelled"].includes(deploymentStatus.read(value));
 }
 
-const deploymentGroups = json.property("TaskGroups", json.mapOf(json.anyValue));
+export interface DeployingGroups {
+  /** The groups that an active deployment covers, including the finished ones. */
+  all: readonly string[];
+  /** Those of which Nomad has placed nothing. They have no progress deadline, so the deployment waits for ever. */
+  unplaced: readonly string[];
+}
 
-/** Decodes a job's latest deployment into the groups that it covers while it is active, including the finished ones. */
-export function decodeDeployingGroups(value: unknown): string[] {
-  return isActiveDeployment(value) ? [...deploymentGroups.read(value).keys()] : [];
+const deploymentGroups = json.property(
+  "TaskGroups",
+  json.mapOf(json.object({ DesiredTotal: json.optional(json.count), PlacedAllocs: json.optional(json.count) })),
+);
+
+/** Decodes a job's latest deployment. */
+export function decodeDeployingGroups(value: unknown): DeployingGroups {
+  const groups = isActiveDeployment(value) ? [...deploymentGroups.read(value)] : [];
+  return {
+    all: groups.map(([name]) => name),
+    unplaced: groups.flatMap(([name, { DesiredTotal = 0, PlacedAllocs }]) =>
+      DesiredTotal > 0 && PlacedAllocs === 0 ? name : [],
+    ),
+  };
 }
 
 export const allocationHealthFields = {

@@ -23,7 +23,7 @@ import {
 import { findUnevenness } from "../follow/rebalance/unevenness.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
-import { failedUpdate, type JobState } from "../moves/failed-update.js";
+import { type JobState, stalledUpdate } from "../moves/stalled-update.js";
 import { type GroupObstacle, stayText } from "../moves/stay-reason.js";
 import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
 import { hasSideSpread, renderedBlocksOf } from "../follow/sides.js";
@@ -68,7 +68,7 @@ export class RankedJobReader {
     const isJudged = job.isService && !job.isStopped;
     const healthOf = await health.read(job, isJudged ? live : []);
     const deploying = await steering.deployingGroups(name);
-    const canaries = deploying.length === 0 ? undefined : await userJobs.unpromotedCanaries(name);
+    const canaries = deploying.all.length === 0 ? undefined : await userJobs.unpromotedCanaries(name);
     const requirements = requirementsByGroup(job.document);
     const groups = [];
     for (const [groupName, group] of job.groups) {
@@ -88,7 +88,7 @@ export class RankedJobReader {
         .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
       const { services } = group;
       const mayBeUneven =
-        isJudged && group.count > 1 && members.length === group.count && !deploying.includes(groupName);
+        isJudged && group.count > 1 && members.length === group.count && !deploying.all.includes(groupName);
       const ranked = {
         name: groupName,
         policies,
@@ -106,7 +106,7 @@ export class RankedJobReader {
           ...(wantsMoves ? earlyEndWarnings(job, groupName) : []),
         ],
         hasOptedIn,
-        isDeploying: deploying.includes(groupName),
+        isDeploying: deploying.all.includes(groupName),
         ...(group.isDryRun && { isDryRun: true }),
         crossesDatacenters: group.crossesDatacenters,
         keepsDatacenter: group.keepsDatacenter,
@@ -139,7 +139,7 @@ export class RankedJobReader {
       pool: poolOf(job),
       crossesDatacenters,
       hasOptedIn: job.followsRanks || job.isDryRun,
-      isDeploying: deploying.length > 0,
+      isDeploying: deploying.all.length > 0,
       groups,
       rankings,
     };
@@ -148,7 +148,7 @@ export class RankedJobReader {
   /** Lists what keeps a group that has opted in from moving, until its owner acts. */
   async #risks(state: JobState, name: string, group: MovableGroup): Promise<GroupObstacle[]> {
     const restarts = await this.deps.dependents.obstacles(state.job, name);
-    return [failedUpdate(state, name) ?? [], risksOfMoving(group), restarts].flat();
+    return [stalledUpdate(state, name) ?? [], risksOfMoving(group), restarts].flat();
   }
 
   async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {

@@ -44,6 +44,9 @@ const REASONS = {
       "Stop the allocation yourself while its client is reachable, or remove that setting.",
     "update-failed": ({ revert }: { revert: string }) =>
       `The job's last update has failed or was rejected, and a move would start that version again. Run \`${revert}\`, or deploy a version that works.`,
+    "deployment-blocked": ({ groups }: { groups: readonly string[] }) =>
+      `The job's deployment cannot end, because Nomad finds no node for the ${groups.length === 1 ? "group" : "groups"} ${someNames(groups)}. ` +
+      "`nomad job status` shows why. Make room, or submit the job with a count of 0 there.",
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
@@ -109,9 +112,7 @@ const REASONS = {
   transient: {
     "old-version": () => "The allocation does not run the job's current version.",
     "group-incomplete": () => "The group is being deployed, or one of its allocations is missing.",
-    deploying: () =>
-      "The move waits until the job's deployment has ended. " +
-      "If Nomad cannot place one of its groups, make room for that group, or set its count to 0.",
+    deploying: () => "The move waits until the job's deployment has ended.",
     paused: () => "An operator has paused all moves.",
     queued: () => "The allocation is waiting for its turn, because a job moves one allocation at a time.",
     moving: () => "The allocation is being moved.",
@@ -136,7 +137,7 @@ const REASONS = {
       "which is unresponsive or has outdated metadata about whether it is in the target's zone.",
     "clients-held": () =>
       "Nomad would choose the replacement's node by outdated ranks, which IBRL cannot correct while a job's update is stuck. " +
-      "`hypercore cluster faults` names that job.",
+      "`hypercore cluster faults` names that job once this has lasted a few minutes.",
     "other-moves-first": () => "Rebalancing waits for the moves off faulty nodes and toward better ranks.",
     draining: ({ node, untilMs }: { node: string; untilMs?: number }, nowMs) =>
       untilMs === undefined

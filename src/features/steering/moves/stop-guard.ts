@@ -11,7 +11,7 @@ import type { HealthReader } from "../health/health-reader.js";
 import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { DependentJobs } from "./dependent-jobs.js";
-import { failedUpdate } from "./failed-update.js";
+import { stalledUpdate } from "./stalled-update.js";
 import type { StayReason, Verdict } from "./stay-reason.js";
 
 export interface StopGuardDeps {
@@ -61,7 +61,7 @@ export class StopGuard {
   }
 
   /**
-   * Returns a reason if the group is being deployed, or if the job's update has failed. That tells whether `old-version`
+   * Returns a reason if the group is being deployed, or if the job's update has stalled. That tells whether `old-version`
    * will end by itself. `allocations` has those of all groups. Rejects with NomadError.
    */
   async reasonInUpdate(
@@ -72,7 +72,8 @@ export class StopGuard {
     const { job } = this;
     const deploying = await this.deps.nomad.deployingGroups(job, { signal });
     // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
-    return deploying.includes(group) ? { code: "deploying" } : failedUpdate({ job, allocations, deploying }, group);
+    const wait = deploying.all.includes(group) ? ({ code: "deploying" } as const) : undefined;
+    return stalledUpdate({ job, allocations, deploying }, group) ?? wait;
   }
 
   /** The allocations are listed again, because the plans since the last list can take seconds. */

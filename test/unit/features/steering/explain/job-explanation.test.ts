@@ -330,6 +330,17 @@ describe("both forms of cluster explain, before a failover", () => {
     { job: { Version: 3 }, deployment: deploymentOf("web"), follows: "not now", says: "but its deployment must end" },
     { deployment: deploymentOf("web"), follows: "not now", says: "its deployment must end first" },
     {
+      deployment: {
+        Status: "running",
+        TaskGroups: {
+          web: { DesiredCanaries: 0, DesiredTotal: 3, PlacedAllocs: 3 },
+          mailer: { DesiredCanaries: 0, DesiredTotal: 1, PlacedAllocs: 0 },
+        },
+      },
+      follows: "no",
+      says: "The job's deployment cannot end, because Nomad finds no node for the group mailer.",
+    },
+    {
       job: { TaskGroups: [web, { Name: "front", Count: 1, Tasks: [{ Templates }] }] },
       follows: "no",
       says: "Running allocations are not moved. A move would restart the group front,",

@@ -179,9 +179,17 @@ describe.each(["rank", "bad node"])("StopGuard before a move for a %s", (motive)
     expect(await play({ title: "", group })).toEqual(motive === "rank" ? [] : ["stop api-2"]);
   });
 
-  test("a deployment that lists only another group holds nothing back", async () => {
+  test("a deployment that cannot place another group is no passing wait", async () => {
     const { model, job, stops } = cluster({ motive });
-    Object.assign(job, { deployment: "running", deployedGroup: "nightly" });
+    Object.assign(job, { deployment: "running", unplacedGroup: "exports" });
+    await model.passSeconds(300);
+    expect(stops()).toEqual([]);
+    expect(JSON.stringify(await model.ledger())).toContain("Nomad finds no node for the group exports");
+  });
+
+  test("a deployment that lists only other groups holds nothing back", async () => {
+    const { model, job, stops } = cluster({ motive });
+    Object.assign(job, { deployment: "running", deployedGroup: "nightly", unplacedGroup: "exports" });
     await model.passSeconds(210);
     expect(stops()).toEqual(["stop api-2"]);
   });

@@ -1,5 +1,6 @@
-/** Recognizes a service job whose update has failed and has not been reverted. It does no I/O. */
+/** Recognizes a service job whose update will not end until a person acts. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { DeployingGroups } from "../../../agents/nomad/steering/health.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import {
   canaryGroupsOf,
@@ -13,16 +14,21 @@ export interface JobState {
   job: MovableJob;
   /** The allocations of all groups. */
   allocations: readonly GroupAllocation[];
-  /** The groups that an active deployment covers. */
-  deploying: readonly string[];
+  deploying: DeployingGroups;
+}
+
+/** Returns why the group stays until its job is repaired. */
+export function stalledUpdate(state: JobState, group: string): GroupObstacle | undefined {
+  const { all, unplaced } = state.deploying;
+  if (all.length === 0) return failedUpdate(state, group);
+  return all.includes(group) && unplaced.length > 0 ? { code: "deployment-blocked", groups: unplaced } : undefined;
 }
 
 /**
  * Returns why the group stays until the job is reverted. A stop in any group would wake a stuck job. Another failed
  * update holds back only the groups that it has left half done, whose replacements would run the failed version.
  */
-export function failedUpdate({ job, allocations, deploying }: JobState, group: string): GroupObstacle | undefined {
-  if (deploying.length > 0) return undefined;
+function failedUpdate({ job, allocations }: JobState, group: string): GroupObstacle | undefined {
   const { namespace, jobId, version, document } = job;
   const canaryGroups = canaryGroupsOf(document);
   const members = allocations.filter((one) => one.group === group);
