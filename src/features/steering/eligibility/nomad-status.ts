@@ -37,6 +37,6 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
 }
 
 function failoverAction(failover: Failover): LedgerAction {
-  const { sinceMs: atMs, node } = failover;
+  const { movedAtMs: atMs, node } = failover;
   return { atMs, node, what: "failover", reason: failoverLines(failover).join(" "), isDryRun: false };
 }

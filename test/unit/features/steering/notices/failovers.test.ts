@@ -47,6 +47,7 @@ async function play(minutes: number, change: Partial<TargetChange>, more: Partia
   const { consul } = await playTargetChange({ scenario, ...plain, ...change });
   const { failovers } = await readFailovers(consul, "dc1");
   return {
+    failovers,
     texts: failovers.map((one) => failoverLines(one).join(" ")),
     notices: dueNotices((await readNotices(consul, "dc1")).notices),
     actions: nomadReportOf(await storedRecordsInConsul(consul).eligibility()).actions,
@@ -70,10 +71,14 @@ describe("Failovers in two whole controllers", () => {
     },
   );
 
-  test("joins a further failover", async () => {
-    expect((await play(6, { returnsAfterMs: 45_000 })).texts).toEqual([
+  test("joins a further failover, and lists it with the time of the last move", async () => {
+    const { texts, actions, failovers } = await play(6, { returnsAfterMs: 45_000 });
+    expect(texts).toEqual([
       expect.stringMatching(/^db has moved 2 times, and is now on node-1, in zone-0\. 2 of 2 jobs followed/),
     ]);
+    const listed = actions.find(({ what }) => what === "failover")!;
+    expect(listed.node).toBe("node-1");
+    expect(listed.atMs - failovers[0]!.sinceMs).toBeGreaterThan(30_000);
   });
 
   test("names the jobs that find no room, which also cause a notice after half an hour", async () => {
