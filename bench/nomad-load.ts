@@ -1,7 +1,7 @@
 /**
- * Measures what IBRL asks of Nomad, beside the last release. Each version gets a real Nomad server and a real Consul
- * server with imitated clients. Run it as root in a network namespace of its own: `unshare -n node nomad-load.js`.
- * NOMAD_BIN must name Nomad 1.11, whose clients are imitated.
+ * Measures what IBRL asks of Nomad, beside the last release. With several policies, the baseline is this build with one.
+ * Each side gets a real Nomad server and a real Consul server with imitated clients. Run it as root in a network
+ * namespace of its own: `unshare -n node nomad-load.js`. NOMAD_BIN must name Nomad 1.11, whose clients are imitated.
  */
 import { loadavg } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,13 +35,19 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
   prepareNamespace();
   const consul = await findBinary("consul", { env: process.env, progress: quiet });
   const nomad = await findBinary("nomad", { env: process.env, progress: quiet });
-  const projects = [builtProject(), await builtRelease(testRunFolder(), LAST_RELEASE)];
-  const versions = projects.map((project, i) => ({ project, host: `127.0.0.${i + 1}`, run: testRunFolder() }));
+  const baseline =
+    policies > 1
+      ? { heading: "With one policy", project: builtProject() }
+      : { heading: "Last release", project: await builtRelease(testRunFolder(), LAST_RELEASE) };
+  const versions = [
+    { project: builtProject(), policies },
+    { project: baseline.project, policies: 1 },
+  ].map((version, i) => ({ ...version, host: `127.0.0.${i + 1}`, run: testRunFolder() }));
   const running = childController(signal);
   const trials = await Promise.all(
-    versions.map(async ({ project, host, run }) => {
+    versions.map(async ({ project, host, run, ...size }) => {
       const servers = await startServers(host, { consul: consul.path, nomad: nomad.path }, run);
-      return new Trial(project, { nodes, policies, ...scenario }, new ImitatedCluster(servers, running.signal), run);
+      return new Trial(project, { nodes, ...size, ...scenario }, new ImitatedCluster(servers, running.signal), run);
     }),
   );
   try {
@@ -56,7 +62,7 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
       columns: [
         { key: "what", heading: "Figure" },
         { key: "today", heading: "This build", digits: 2 },
-        { key: "released", heading: "Last release", digits: 2 },
+        { key: "baseline", heading: baseline.heading, digits: 2 },
         { key: "ratio", heading: "Ratio", digits: 3 },
       ],
       rows,
@@ -88,11 +94,11 @@ function stage<T>(title: string, trials: readonly Trial[], step: (trial: Trial) 
   return Promise.all(trials.map(step));
 }
 
-function rowsOf([ofToday = {}, ofRelease = {}]: readonly Figures[]) {
+function rowsOf([ofToday = {}, ofBaseline = {}]: readonly Figures[]) {
   const figures = { ...ofToday, "the machine's load in the last 5 minutes": loadavg()[1] ?? NaN };
   return Object.entries(figures).map(([what, today]) => {
-    const released = ofRelease[what] ?? null;
-    return { what, today, released, ratio: released ? today / released : null };
+    const baseline = ofBaseline[what] ?? null;
+    return { what, today, baseline, ratio: baseline ? today / baseline : null };
   });
 }
 
