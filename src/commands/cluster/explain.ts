@@ -21,8 +21,9 @@ export default class ClusterExplain extends PlainCommand {
   static override description =
     "For a Nomad job with the blocks of `policy render`, the output shows each allocation's node and rank. " +
     "The output also names the better nodes that the job may use, and says if the blocks are outdated. " +
+    "For any service job, it says what is uneven, and whether IBRL will rebalance it. " +
     "On a workstation, the command reads the job from NOMAD_ADDR.\n\n" +
-    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the blocks. " +
+    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the blocks or `ibrl_rebalance`. " +
     "That list also warns of other jobs that a move would restart.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are " +
