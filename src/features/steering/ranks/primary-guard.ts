@@ -1,5 +1,6 @@
 /** Keeps the ranks from following a replica, or a stale primary as after a split brain. It does no I/O. */
 import type { Policies } from "../../../policy/decide.js";
+import { hasTag } from "../../../policy/evaluate/target-ends.js";
 import { SEVERAL_HOSTS_TAG } from "../../../policy/file/policy-fields.js";
 import { parseSelector } from "../../../policy/file/service-selector.js";
 import type { Instance, Instances } from "../../placement/targets/instance.js";
@@ -8,21 +9,36 @@ import { selectorsOf, type Target } from "../../placement/targets/target.js";
 import { hostsText } from "../../placement/targets/wording.js";
 import type { TargetMoves } from "./target-moves.js";
 
-/**
- * Without a tag, only a warning tells a replica from the primary. The last replica is alone once the primary has been
- * deregistered, so an instance that warns counts only on the host where the target already is.
- */
-export function withoutReplicas(found: Instances, moves: Pick<TargetMoves, "nodesOf">): Instances {
-  return new Map(
-    [...found].map(([selector, instances]) => {
-      const known = parseSelector(selector).tag === undefined ? moves.nodesOf(selector) : undefined;
-      const review = (one: Instance): Instance =>
-        one.hasOwnWarning && known?.includes(one.node) === false
-          ? { ...one, unusable: one.unusable ?? "warning" }
-          : one;
-      return [selector, instances.map(review)];
-    }),
-  );
+/** The last replica is alone once the primary has been deregistered, so only its past tells it from a primary that warns. */
+export class ReplicaFilter {
+  /** The hosts whose instance has warned ever since it stood beside a passing one, by selector. A new leader knows none. */
+  #replicas = new Map<string, readonly string[]>();
+
+  constructor(private readonly moves: Pick<TargetMoves, "nodesOf">) {}
+
+  /** Marks the replicas as unusable. Call it in each round. */
+  review(found: Instances): Instances {
+    this.#replicas = new Map([...found].map(([selector, all]) => [selector, this.#replicasAmong(all, selector)]));
+    const marked = (selector: string, one: Instance): Instance =>
+      one.hasOwnWarning && this.#isReplica(selector, one.node) ? { ...one, unusable: one.unusable ?? "warning" } : one;
+    return new Map([...found].map(([selector, all]) => [selector, all.map((one) => marked(selector, one))]));
+  }
+
+  #replicasAmong(all: readonly Instance[], selector: string): string[] {
+    const tagged = all.filter((one) => hasTag(one, parseSelector(selector).tag));
+    const hasPrimary = tagged.some((one) => one.unusable === undefined && !one.hasOwnWarning);
+    const before = this.#replicas.get(selector) ?? [];
+    return tagged.flatMap(({ node, hasOwnWarning }) =>
+      hasOwnWarning && (hasPrimary || before.includes(node)) ? node : [],
+    );
+  }
+
+  /** Without a tag, nothing announces a promotion, so an instance that warns counts only where the target already is. */
+  #isReplica(selector: string, node: string): boolean {
+    return parseSelector(selector).tag === undefined
+      ? this.moves.nodesOf(selector)?.includes(node) === false
+      : this.#replicas.get(selector)?.includes(node) === true;
+  }
 }
 
 /** The ranked policy decides for the services that it names, and the cluster policy for the others. */

@@ -81,8 +81,18 @@ describe("an instance that warns", () => {
     expect([await register(warns("node-2")), status()?.problem]).toEqual(["113333", undefined]);
   });
 
-  test("is followed if it alone has the tag", async () => {
+  test("stays a replica if it had the tag beside the primary, until it passes", async () => {
+    const { register, status } = await withPrimary("master");
+    expect(await register(warns("node-4"))).toBe("113333");
+    expect(status()?.problem).toContain("has a check that warns on node-4, so it may be a replica");
+    expect(await register(passes("node-4"))).toBe("331133");
+    expect([await register(warns("node-4")), status()?.problem]).toEqual(["331133", undefined]);
+  });
+
+  test("is followed if it gets the tag in a promotion, once the failed primary has gone", async () => {
     const { register } = await withPrimary("master");
+    await register(passes("node-2"), { ...warns("node-4"), tags: ["standby"] });
+    expect(await register(fails("node-2"), warns("node-4"))).toBe("113333");
     expect(await register(warns("node-4"))).toBe("331133");
   });
 });
