@@ -112,7 +112,7 @@ function moversOf({ movers }: Failover, jobs: readonly JobProgress[], nowMs: num
   for (const job of jobs) {
     const key = jobKey(job);
     const known = byKey.get(key);
-    if (job.reason !== undefined) byKey.set(key, { key });
+    if (job.state === "moving" || job.state === "stuck") byKey.set(key, { key });
     else if (known !== undefined && job.state === "placed") byKey.set(key, { doneAtMs: nowMs, ...known });
   }
   return [...byKey.values()];

@@ -18,9 +18,9 @@ export interface FollowProgressDeps {
 }
 
 export interface JobProgress extends JobName {
-  /** A job is `unchecked` while other moves keep the leader from looking at it. */
+  /** A job is `unchecked` while other moves keep the leader from looking at it, or while its ranks are changing. */
   state: "placed" | "unchecked" | "moving" | "stuck";
-  /** The reason why a job that is `moving` or `stuck` is not in its place. */
+  /** The reason why the job is not in its place, or may not be. */
   reason?: string;
 }
 
@@ -77,7 +77,10 @@ function progressOf(
     return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
   const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");
   const stay = waiting ?? stays[0];
-  if (stay !== undefined) return { state: waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
+  if (stay !== undefined) {
+    const isUndecided = stays.every(({ reason }) => reason.code === "ranks-changing");
+    return { state: isUndecided ? "unchecked" : waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
+  }
   // A group that its job file ties down has no stays, wherever it runs.
   const [tie, ...others] = groups.map(([, one]) => (isConsidered(job, one) ? undefined : reasonNotToFollow(job, one)));
   if (tie !== undefined && !others.includes(undefined)) return { state: "stuck", reason: stayText(tie, nowMs) };

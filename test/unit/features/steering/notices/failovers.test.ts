@@ -20,6 +20,8 @@ import { manualClock } from "../../../../harness/manual-clock.js";
 
 interface World {
   stays?: Stay[];
+  /** The stays of the first round. */
+  firstStays?: Stay[];
   /** The count of each following job. */
   jobs?: Record<string, number>;
   /** Further fields of each job's group. */
@@ -115,7 +117,11 @@ describe("Failovers with given stays", () => {
     const failovers = new Failovers({
       consul,
       clock,
-      follower: { jobs: following, stays: () => stays, limit: new MoveLimit() },
+      follower: {
+        jobs: following,
+        stays: () => (clock.nowMs() === lastMove.atMs && world.firstStays) || stays,
+        limit: new MoveLimit(),
+      },
       rankStatus: () => ["near", "near-compute", "frozen"].map((policy) => ({ policy, warnings: [] })),
       targetOf: (policy) => (policy === "frozen" ? undefined : { id: "1", isFollowedQuickly: true, lastMove, targets }),
       areRanksShown: () => areRanksShown,
@@ -152,6 +158,12 @@ describe("Failovers with given stays", () => {
   ])("if %s, has one outcome after %i min", async (_, minutes, world, lines) => {
     expect(await linesAfter(minutes, world)).toEqual(["open"]);
     expect(await linesAfter(minutes + 1, world)).toEqual([lines]);
+  });
+
+  test("does not say how soon a job followed that only waited for the new ranks", async () => {
+    const after = (code: "ranks-changing" | "queued") => linesAfter(3, { firstStays: lagging({ code }) });
+    expect(await after("ranks-changing")).toEqual([["1 of 1 job followed, without a move by IBRL."]]);
+    expect(await after("queued")).toEqual([["1 of 1 job followed within 20 s."]]);
   });
 
   test("records nothing for a service on several hosts", async () => {
