@@ -99,7 +99,9 @@ test(
     const explained = async () => (await hypercore("cluster", "explain", "gallery")).stdout.replaceAll(/\s+/g, " ");
     submit(1);
     await runningOn(cluster, "gallery", 3);
-    expect(await explained()).toContain("cannot end, because Nomad finds no node for the group archive.");
+    const blocked = await explained();
+    expect(blocked).toContain("cannot end, because Nomad finds no node for the group archive.");
+    expect(blocked).not.toContain("ibrl_min_healthy");
     submit(0);
     await eventually(async () => expect(await explained()).toMatch(/^(?!.*cannot end).*group web: 3 of 3/));
   },

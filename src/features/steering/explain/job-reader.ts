@@ -78,8 +78,10 @@ export class RankedJobReader {
       const wantsMoves = (hasOptedIn || mode !== undefined) && job.isService;
       // All obstacles are named at once, so that one deployment can remove them.
       const risks = wantsMoves ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
-      const obstacle = reasonNotToFollow(job, group) ?? risks[0];
-      const againstRebalancing = reasonNotToRebalance(job, group) ?? risks[0];
+      // Advice on how a group may move is premature while Nomad cannot place it.
+      const unplaced = deploying.unplaced.includes(groupName) ? risks[0] : undefined;
+      const obstacle = unplaced ?? reasonNotToFollow(job, group) ?? risks[0];
+      const againstRebalancing = unplaced ?? reasonNotToRebalance(job, group) ?? risks[0];
       const named = hasOptedIn && policies.length > 0 ? obstacle : againstRebalancing;
       const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, named));
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
