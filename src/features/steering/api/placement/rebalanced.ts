@@ -34,7 +34,9 @@ export function rebalancedGroups(
         .sort(([a], [b]) => a.localeCompare(b))
         .map(([place, { length }]) => `${length} ${place}`);
       const where = places.length === 0 ? "No allocation runs" : (hasZones ? listText : someNames)(places);
-      const reason = `${where}. ${outlook ?? rebalancing.obstacle ?? "No move is planned."}`;
+      // The zones can look even, because a spread can have any attribute. That is part of the job file, and is not shown.
+      const cause = (move ?? stay)?.goal === "spread" ? " One of its spread blocks is not met." : "";
+      const reason = `${where}.${cause} ${outlook ?? rebalancing.obstacle ?? "No move is planned."}`;
       return { labels: [groupLabel({ ...job, job: job.jobId }, { group: name })], reason };
     }),
   );

@@ -146,11 +146,25 @@ describe("PlacementReader", () => {
       { id: "cart", hosts: [3, 4, 4] },
       { id: "web", hosts: [1, 2, 3, 4], follows: false, rebalance: "true", group: { Affinities: null, Spreads: null } },
     ];
-    const stays = [{ allocationId: allocationId(0, 0), goal: "crowding", reason: "It waits for node-4." } as const];
+    jobs.push({
+      id: "racked",
+      hosts: [1, 3],
+      follows: false,
+      rebalance: "true",
+      group: { Affinities: null, Spreads: null },
+    });
+    const stays = [
+      { allocationId: allocationId(0, 0), goal: "crowding", reason: "It waits for node-4." },
+      { allocationId: allocationId(3, 0), goal: "spread", reason: "It waits for node-2." },
+    ] as const;
     const { rebalanced, picture } = await setUp({ jobs, ledger: { following: { attempts: [], stays } } }).read();
     expect(rebalanced).toEqual([
       { labels: ["api"], reason: "3 in west. It waits for node-4." },
       { labels: ["web"], reason: "2 in east and 2 in west. No move is planned." },
+      {
+        labels: ["racked"],
+        reason: "1 in east and 1 in west. One of its spread blocks is not met. It waits for node-2.",
+      },
     ]);
     expect(picture).toMatchObject({ groups: 2, stays: [], advice: [] });
   });
