@@ -33,6 +33,7 @@ const AT_REST_AFTER_MS = 90_000;
 
 interface Outcome {
   shape: string;
+  count: number;
   wasUneven: boolean;
   isEven: boolean;
   stops: number;
@@ -77,6 +78,7 @@ await runBench({ clients: "6,15,48,150", seed: 1 }, async (flags, signal) => {
         { key: "clients", heading: "clients" },
         { key: "uneven", heading: "uneven groups" },
         { key: "even", heading: "even afterwards" },
+        { key: "left", heading: "sizes of the others" },
         { key: "stops", heading: "stops" },
         { key: "wasted", heading: "wasted" },
       ],
@@ -120,8 +122,8 @@ async function letZoneReturn(cluster: ImitatedCluster): Promise<Outcome[]> {
   });
   const clients = new Map(cluster.otherClients.map((client) => [client.id, client]));
   const outcomes: Outcome[] = [];
-  for (const { id, name, shape } of groups)
-    outcomes.push({ shape: name, ...judge(shape, await nomad.call(`job/${id}/allocations`), clients) });
+  for (const { id, name, shape, count } of groups)
+    outcomes.push({ shape: name, count, ...judge(shape, await nomad.call(`job/${id}/allocations`), clients) });
   return outcomes;
 }
 
@@ -166,6 +168,7 @@ function totalOf(outcomes: readonly Outcome[]) {
   return {
     uneven: uneven.length,
     even: uneven.filter(({ isEven }) => isEven).length,
+    left: uneven.flatMap(({ isEven, count }) => (isEven ? [] : count)).join(", "),
     stops: outcomes.reduce((sum, { stops }) => sum + stops, 0),
     wasted: outcomes.reduce((sum, { wastedStops }) => sum + wastedStops, 0),
   };
