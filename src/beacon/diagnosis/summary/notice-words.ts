@@ -41,7 +41,9 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
   "ranks-frozen": ({ names, count, oldest, since, reason }) => ({
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
     proof: `The placement leader has been unable to rank the clients for ${oldest} ${since}: ${asSentence(reason)}`,
-    fix: "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove`.",
+    fix:
+      "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove`." +
+      (count > 1 ? " `hypercore policy list` shows the cause for each policy." : ""),
     resolvedText: "The clients' ranks are being updated again, or their placement policy is no longer in use.",
   }),
   "clients-held": ({ names, count, since, reason: releases }) => ({
