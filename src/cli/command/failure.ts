@@ -55,7 +55,7 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
     "Set NOMAD_TOKEN to a token that may list the jobs of every namespace.",
     "Or set --api-token-file to the file api.token in the sidecar's state directory.",
     "A token is sent to another host only with TLS.",
-    "You can also add --consul, with a Consul token of the role `reader`.",
+    "You can also add --consul, and set CONSUL_HTTP_TOKEN to a token of the role `reader`, or `operator` for a change.",
   ],
   busy: ["Try again in a second."],
   protocol: [
