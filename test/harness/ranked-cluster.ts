@@ -79,6 +79,7 @@ export class RankedCluster {
   /** The addresses of every DNS name, or an error code. */
   dnsAnswer: string[] | string = "ENOTFOUND";
   catalogError: ConsulError | undefined;
+  listError: NomadError | undefined;
   /** The stuck jobs, or the error with which their check fails. */
   stuckJobs: StuckJob[] | NomadError = [];
   /** The allocations of users' jobs, in the format of Nomad's JSON API. */
@@ -238,6 +239,7 @@ export class RankedCluster {
     const hostOf = (id: string) => this.hosts.find(({ name }) => name === id) as Host;
     return {
       clients: async () => {
+        if (this.listError !== undefined) throw this.listError;
         this.listings += 1;
         const clients = this.hosts.filter(({ lacksClient }) => !lacksClient);
         return clients.map(

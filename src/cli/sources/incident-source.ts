@@ -74,15 +74,22 @@ async function readDocuments(
     const options = { consistency: "stale", timeoutMs: READ_TIMEOUT_MS, maxValueBytes: MAX_DOCUMENT_BYTES } as const;
     return { documents: (await endpoint.consul.kvList(INCIDENTS_PREFIX, { ...options, signal })).value };
   }
-  const [{ callSidecar }, { IncidentsDefinition }] = await Promise.all([
+  const [{ callSidecar }, { ApiError }, { IncidentsDefinition }] = await Promise.all([
     import("../../api/client/client.js"),
+    import("../../api/messages/api-error.js"),
     import("../../api/messages/service-definition.js"),
   ]);
-  const request = { since_ms: Math.max(0, Math.floor(sinceMs)), id };
-  const options = { ...endpoint.options, timeoutMs: READ_TIMEOUT_MS, signal };
-  const { documents, problem } = await callSidecar(IncidentsDefinition.List, request, options);
-  return {
-    documents: (documents ?? []).map(({ name, value }) => ({ key: name ?? "", value: value ?? new Uint8Array() })),
-    problem: problem || undefined,
-  };
+  try {
+    const request = { since_ms: Math.max(0, Math.floor(sinceMs)), id };
+    const options = { ...endpoint.options, timeoutMs: READ_TIMEOUT_MS, signal };
+    const { documents, problem } = await callSidecar(IncidentsDefinition.List, request, options);
+    return {
+      documents: (documents ?? []).map(({ name, value }) => ({ key: name ?? "", value: value ?? new Uint8Array() })),
+      problem: problem || undefined,
+    };
+  } catch (error) {
+    // A sidecar before release 0.4 does not serve incidents.
+    if (error instanceof ApiError && error.code === "unimplemented") return { documents: [] };
+    throw error;
+  }
 }

@@ -14,7 +14,7 @@ import type { HostRound } from "../hosts/host-keeper.js";
 import { HeldRanks, type RankRound } from "./held-ranks.js";
 import { lend } from "./loans/lenders.js";
 import type { Loan } from "./loans/loans.js";
-import { isForOneHost, ReplicaFilter, secondHostProblems } from "./primary-guard.js";
+import { isForOneHost, secondHostProblems } from "./primary-guard.js";
 import { RANK, type Rank, type RankedClient, type RankScope, type Side, SIDES } from "./rank.js";
 import type { RankStatus } from "./rank-status.js";
 import { selectClients } from "./policies/selected-clients.js";
@@ -43,7 +43,6 @@ export interface RoundView {
 
 export class PolicyRanks {
   readonly held: HeldRanks;
-  readonly #replicas: ReplicaFilter;
   #isTargetMissing = false;
   /** What the last round with a target saw, besides its moves. */
   #seen: Pick<TargetState, "targets" | "isNear" | "dnsName"> = {};
@@ -57,7 +56,6 @@ export class PolicyRanks {
     private readonly moves: TargetMoves,
   ) {
     this.held = new HeldRanks(policy);
-    this.#replicas = new ReplicaFilter(moves);
   }
 
   get scope(): RankScope {
@@ -147,7 +145,7 @@ export class PolicyRanks {
   async #findTargets(policies: Policies, { nodes, sites, hosts }: RoundView, signal: AbortSignal) {
     try {
       const found = await lookUpInstances(this.registries, selectorsOf(policies), { signal });
-      const instances = this.#replicas.review(found);
+      const instances = this.moves.replicas.review(found);
       const context = { nodes, sites, isForOneHost: (selector: string) => isForOneHost(selector, policies) };
       const targets = locateTargets(await hosts.measure(instances), context);
       return { instances, targets, missing: problemsOf(targets) };

@@ -7,14 +7,14 @@ import type { Instance, Instances } from "../../placement/targets/instance.js";
 import { hostsOf, meansOneHost } from "../../placement/targets/primaries.js";
 import { selectorsOf, type Target } from "../../placement/targets/target.js";
 import { hostsText } from "../../placement/targets/wording.js";
-import type { TargetMoves } from "./target-moves.js";
 
 /** The last replica is alone once the primary has been deregistered, so only its past tells it from a primary that warns. */
 export class ReplicaFilter {
   /** The hosts whose instance has warned ever since it stood beside a passing one, by selector. A new leader knows none. */
   #replicas = new Map<string, readonly string[]>();
 
-  constructor(private readonly moves: Pick<TargetMoves, "nodesOf">) {}
+  /** `nodesOf` returns the nodes on which a target has been since its last move. */
+  constructor(private readonly nodesOf: (selector: string) => string[] | undefined) {}
 
   /** Marks the replicas as unusable. Call it in each round. */
   review(found: Instances): Instances {
@@ -36,7 +36,7 @@ export class ReplicaFilter {
   /** Without a tag, nothing announces a promotion, so an instance that warns counts only where the target already is. */
   #isReplica(selector: string, node: string): boolean {
     return parseSelector(selector).tag === undefined
-      ? this.moves.nodesOf(selector)?.includes(node) === false
+      ? this.nodesOf(selector)?.includes(node) === false
       : this.#replicas.get(selector)?.includes(node) === true;
   }
 }

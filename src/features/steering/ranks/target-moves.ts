@@ -5,6 +5,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import type { Instance, Instances } from "../../placement/targets/instance.js";
 import type { Target } from "../../placement/targets/target.js";
+import { ReplicaFilter } from "./primary-guard.js";
 
 /** A target that moves more often is flapping. */
 const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
@@ -49,6 +50,7 @@ export const storedMoves = json.object({
 });
 
 export class TargetMoves {
+  readonly replicas = new ReplicaFilter((selector) => this.nodesOf(selector));
   /** For each selector, the map has the places that it has had in every observation since its last move. */
   #placesBySelector = new Map<string, readonly Place[]>();
   #id: string | undefined;

@@ -1,4 +1,5 @@
 import type { ServiceInstance } from "../../../../../src/agents/consul/api.js";
+import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { nearPolicy, withHostChoice } from "../../../../../src/cli/placement/policies/derived-policy.js";
 import { repeatedPutNote } from "../../../../../src/cli/placement/policies/repeated-put.js";
 import { storePolicy } from "../../../../../src/features/placement/policies/policy-requests.js";
@@ -82,7 +83,10 @@ describe("an instance that warns", () => {
   });
 
   test("stays a replica if it had the tag beside the primary, until it passes", async () => {
-    const { register, status } = await withPrimary("master");
+    const { cluster, register, status } = await withPrimary("master");
+    cluster.listError = new NomadError("no-leader", "No cluster leader");
+    await register(warns("node-4"));
+    cluster.listError = undefined;
     expect(await register(warns("node-4"))).toBe("113333");
     expect(status()?.problem).toContain("has a check that warns on node-4, so it may be a replica");
     expect(await register(passes("node-4"))).toBe("331133");
