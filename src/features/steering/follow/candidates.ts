@@ -124,12 +124,15 @@ function choose(
     return { stay: { code: "small-gain" } };
   const limit = siblingLimit(ranked, goal, layout);
   const free = allowed.filter((client) => countOn(layout, client) < limit).map(({ id }) => id);
+  if (free.length === 0 && ranked.isOnFaultyNode)
+    return { stay: { code: "no-allowed-node", rules: ["distinct_hosts"] } };
   if (free.length === 0)
     return { stay: goal === "far" ? { code: "no-far-node", needsToCross: false } : { code: "better-nodes-taken" } };
   const rules = free.map(createRuleCheck(ranked, comparison));
   const targets = free.filter((_, i) => rules[i] === undefined);
   if (targets.length > 0) return { targets };
-  return { stay: { code: "own-rules", rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
+  const code = ranked.isOnFaultyNode ? "no-allowed-node" : "own-rules";
+  return { stay: { code, rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
 }
 
 /** A target must run fewer of the group's allocations than this. */

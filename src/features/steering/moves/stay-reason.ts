@@ -75,6 +75,8 @@ const REASONS = {
     "ranks-not-preferred": () => "The job's affinities treat this node and the better nodes alike.",
     "no-room": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
+    "no-allowed-node": ({ rules }: { rules: readonly string[] }) =>
+      `The node is faulty, but the job's ${rules.join(" or ")} rules out every healthy one. Repair the node, or add another.`,
     "no-room-on-better-nodes": noRoomText,
     "no-room-on-far-nodes": noRoomText,
     "no-room-to-rebalance": noRoomText,

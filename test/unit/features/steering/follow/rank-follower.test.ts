@@ -1,5 +1,6 @@
 /** Tests in virtual time which allocations the placement leader moves toward a better rank. */
 import { jest } from "@jest/globals";
+import { classOf } from "../../../../../src/features/steering/moves/stay-reason.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { type Rank, rankAttribute } from "../../../../../src/features/steering/ranks/rank.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -111,6 +112,20 @@ describe("RankFollower", () => {
     model.heldRanks.set(...shown);
     await model.passSeconds(350);
     expect([model.plannedOn[0], await model.stayCodes()]).toEqual([targets, [targets ? "moving" : "clients-held"]]);
+  });
+
+  test.each([
+    ["distinct_hosts", { Constraints: [{ Operand: "distinct_hosts" }] }],
+    [`distinct_property on ${ZONE}`, atMost(1)],
+  ])("reports an obstacle if %s keeps an allocation on a faulty node", async (rule, group) => {
+    const { model, passMinutes } = following({ ranks: [1, 1, 6], onNodes: [1, 2, 3], group });
+    for (const n of [1, 2, 3]) model.client(n).properties = new Map([[ZONE, `zone-${n}`]]);
+    model.setNode(3, "bad");
+    await passMinutes(7);
+    expect([model.calls, (await model.stayCodes()).map((code) => classOf(code!))]).toEqual([[], ["obstacle"]]);
+    expect((await model.ledger()).following?.stays[0]?.reason).toContain(
+      `the job's ${rule} rules out every healthy one`,
+    );
   });
 
   test("waits for the configured time", async () => {
