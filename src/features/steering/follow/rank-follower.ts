@@ -305,12 +305,15 @@ export class RankFollower implements MoveSearch {
       check.clients.flatMap((client) => (client.held && candidate.policy !== NO_POLICY ? client.id : [])),
     );
     const wanted = choice.targets.filter((id) => !held.has(id));
+    const stop = proposedStop(candidate, search.avoided);
     const hold =
       reasonNotToRecord(candidate, check.job, search.dryRuns) ??
       (await this.#reasonToHold(candidate, wanted, check, search)) ??
       (await this.#reasonToWait(wait, wanted, check)) ??
       reasonToAwaitRanks(candidate, this.deps.areWritesBehind()) ??
-      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs);
+      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs) ??
+      // This can last for months, and must not cost a plan in each check.
+      (await check.guard.reasonInRestarts(stop, search.signal));
     if (hold !== undefined) return { stay: hold };
     const targets = wanted.filter((id) => goal !== "far" || this.#isProven(id, candidate.policy));
     const noRoom = await this.#reasonForNoRoom(candidate, targets, check, search);
@@ -319,7 +322,7 @@ export class RankFollower implements MoveSearch {
       const unproven = wanted.filter((id) => !targets.includes(id));
       return { stay: (unproven.length > 0 ? await this.#reasonToWait(wait, unproven, check) : undefined) ?? noRoom };
     }
-    const safe = await check.guard.judge(proposedStop(candidate, search.avoided), search.signal);
+    const safe = await check.guard.judge(stop, search.signal);
     if (safe.stay !== undefined) return safe;
     const drain = isRebalancing(goal)
       ? await this.#rebalancer.reasonInNewDrain(candidate, check, search.datacenter, search.signal)

@@ -48,7 +48,7 @@ export class StopGuard {
   async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<SafeStop>> {
     const { group } = stop.allocation;
     // This comes first, because it can take seconds, which would outdate a reading of health.
-    const [restart] = stop.isOnFaultyNode ? [] : await this.deps.dependents.obstacles(this.job, group, signal);
+    const restart = await this.reasonInRestarts(stop, signal);
     if (restart !== undefined) return { stay: restart };
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
@@ -58,6 +58,12 @@ export class StopGuard {
       .healthOf(stop.allocation)
       .instances?.map(({ key, service, level }) => ({ key, service, level }));
     return { readAtMs: reading.readAtMs, served: instances && { jobVersion: this.job.version, instances } };
+  }
+
+  /** Returns a reason if the stop would restart other jobs or groups. Rejects with NomadError. */
+  async reasonInRestarts(stop: ProposedStop, signal: AbortSignal): Promise<StayReason | undefined> {
+    if (stop.isOnFaultyNode) return undefined;
+    return (await this.deps.dependents.obstacles(this.job, stop.allocation.group, signal))[0];
   }
 
   /**

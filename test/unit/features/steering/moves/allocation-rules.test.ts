@@ -83,6 +83,17 @@ describe("a group whose service another job's template lists", () => {
     await expectToLeaveOnlyFaultyNodes(withBalancer({}), /restart the job balancer, .*ibrl_may_restart = "true"/);
   });
 
+  test("causes no plan while it stays", async () => {
+    let plannedOn: unknown;
+    await outcome({
+      prepare(model) {
+        withBalancer({}).prepare(model);
+        ({ plannedOn } = model);
+      },
+    });
+    expect(plannedOn).toEqual([]);
+  });
+
   test("follows if that job accepts the restarts", async () => {
     expect(await outcome(withBalancer({ ibrl_may_restart: "true" }))).toBe("moves");
   });
