@@ -23,22 +23,30 @@ interface History {
 }
 
 interface Observed {
+  client: RankedClient;
   condition: NodeCondition | undefined;
-  lastDrain: string | undefined;
   /** The time at which a drain was last seen. */
   drained: Since | undefined;
   byPolicy: Map<string, History>;
 }
 
+interface Drain {
+  client: RankedClient;
+  seen: Since;
+}
+
 /** A client could fail and return unnoticed in a longer gap between two observations. */
 const MAX_GAP_MS = 60_000;
 const FORGET_FAULT_AFTER_MS = 6 * 3_600_000;
+const FORGET_PURGED_AFTER_MS = 3_600_000;
 /** A returning client can look healthy for a moment before its sidecar has restarted. That is still the same outage. */
 const RECOVERED_AFTER_MS = 60_000;
 const NO_HISTORY: History = { since: undefined, outage: "planned", faultsAtMonoMs: [] };
 
 export class ClientHealth {
   #byId = new Map<string, Observed>();
+  /** The clients that were purged after a drain, as an autoscaler does. */
+  #purged: readonly Drain[] = [];
   #observedAtMs = -Infinity;
 
   constructor(private readonly clock: Pick<Clock, "nowMs" | "monoMs">) {}
@@ -53,16 +61,21 @@ export class ClientHealth {
       const last = this.#byId.get(client.id);
       const condition = conditionsById.get(client.id);
       // A drain can begin and end between two observations.
-      const isDrained = client.isDraining === true || (last !== undefined && last.lastDrain !== client.lastDrain);
+      const isDrained =
+        client.isDraining === true || (last !== undefined && last.client.lastDrain !== client.lastDrain);
       const byPolicy = new Map(last?.byPolicy);
       for (const policy of new Set([...policies, ...byPolicy.keys()])) {
         const before = { ...(byPolicy.get(policy) ?? NO_HISTORY), ...(hasGap && { since: undefined }) };
         const state = isDrained ? "drain" : stateOf(client, policy, condition, before);
         byPolicy.set(policy, historyAfter(before, state, now));
       }
-      return { condition, lastDrain: client.lastDrain, drained: isDrained ? now : last?.drained, byPolicy };
+      return { client, condition, drained: isDrained ? now : last?.drained, byPolicy };
     };
-    this.#byId = new Map(clients.map((client) => [client.id, observe(client)]));
+    const byId = new Map(clients.map((client) => [client.id, observe(client)]));
+    this.#purged = this.drains().filter(
+      ({ client, seen }) => !byId.has(client.id) && now.sinceMonoMs - seen.sinceMonoMs < FORGET_PURGED_AFTER_MS,
+    );
+    this.#byId = byId;
   }
 
   /** A client that is not healthy counts as if it had just become so. */
@@ -82,8 +95,12 @@ export class ClientHealth {
     return condition !== undefined && !isSound(condition);
   }
 
-  lastDrainOf(clientId: string): Since | undefined {
-    return this.#byId.get(clientId)?.drained;
+  /** Returns the last drain of each client that has had one. */
+  drains(): Drain[] {
+    const listed = [...this.#byId.values()].flatMap(({ client, drained }) =>
+      drained ? { client, seen: drained } : [],
+    );
+    return [...this.#purged, ...listed];
   }
 
   #now(): Since {

@@ -40,13 +40,14 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   if (followed.clients.some((client) => usedIds.has(client.id) && rankOf(client, policy) === undefined))
     return { code: "ranks-changing" };
 
-  const clients = clientsOfJob(candidate, followed.job, followed.clients).filter(({ id }) => !excluded.has(id));
+  const usable = (all: readonly RankedClient[]) =>
+    clientsOfJob(candidate, followed.job, all).filter(({ id }) => !excluded.has(id));
+  const clients = usable(followed.clients);
   const draining = clients.find(({ isDraining }) => isDraining);
   if (draining !== undefined) return { code: "draining", node: nameOf(draining) };
-  const drains = clients.flatMap((client) => {
-    const seen = health.lastDrainOf(client.id);
-    return seen !== undefined && monoMs - seen.sinceMonoMs < delays.usualMs ? { client, seen } : [];
-  });
+  const drains = health
+    .drains()
+    .filter(({ client, seen }) => monoMs - seen.sinceMonoMs < delays.usualMs && usable([client]).length > 0);
   const [drain] = drains.sort((a, b) => b.seen.sinceMonoMs - a.seen.sinceMonoMs);
   if (drain !== undefined)
     return { code: "draining", node: nameOf(drain.client), untilMs: drain.seen.sinceMs + delays.usualMs };

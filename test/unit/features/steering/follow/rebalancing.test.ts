@@ -269,6 +269,16 @@ describe("rebalancing waits", () => {
     expect(await nodesAfterMinutes(3)).toBe("123455");
   });
 
+  test("after the drain of a client that is then purged", async () => {
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
+    model.client(6).isDraining = true;
+    await nodesAfterMinutes(7);
+    model.clients.delete("client-6");
+    expect(await nodesAfterMinutes(4)).toBe("112344");
+    expect(await reason()).toContain("node-6 has just been drained");
+    expect(await nodesAfterMinutes(3)).toBe("123455");
+  });
+
   test("while Nomad could choose a faulty client, and for each client that has returned", async () => {
     const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
     model.setNode(6, "bad");
