@@ -42,6 +42,8 @@ export interface RankedJobReaderDeps {
   dependents: Pick<DependentJobs, "obstacles">;
 }
 
+export type ClientsById = Map<string, Promise<NomadClient | undefined>>;
+
 const CLIENT_ID = "${node.unique.id}";
 const DATACENTER = "${node.datacenter}";
 const MAX_CONCURRENT_READS = 4;
@@ -52,10 +54,13 @@ const poolOf = ({ pool }: MovableJob) => pool || "default";
 export class RankedJobReader {
   readonly #ranksByPolicy = new Map<string, Promise<ClientRank[]>>();
   readonly #excludedByFilter = new Map<string, Promise<readonly string[] | undefined>>();
-  readonly #clientsById = new Map<string, Promise<NomadClient | undefined>>();
   #allClients: Promise<ListedClient[]> | undefined;
 
-  constructor(private readonly deps: RankedJobReaderDeps) {}
+  /** Readers can share `clientsById`, because each client's attributes and metadata cost a request. */
+  constructor(
+    private readonly deps: RankedJobReaderDeps,
+    private readonly clientsById: ClientsById = new Map(),
+  ) {}
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
   async read(name: JobName): Promise<RankedJob | undefined> {
@@ -214,7 +219,7 @@ export class RankedJobReader {
   }
 
   #client(id: string): Promise<NomadClient | undefined> {
-    return cached(this.#clientsById, id, () => undefinedOnError("not-found", this.deps.steering.client(id)));
+    return cached(this.clientsById, id, () => undefinedOnError("not-found", this.deps.steering.client(id)));
   }
 
   #ranks(policy: string): Promise<ClientRank[]> {

@@ -2,7 +2,7 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { SharedReadQueue } from "../../placement/stored-records.js";
-import { RankedJobReader, type RankedJobReaderDeps } from "./job-reader.js";
+import { type ClientsById, RankedJobReader, type RankedJobReaderDeps } from "./job-reader.js";
 import type { RankedJob } from "./ranked-job.js";
 
 export interface SharedJobReaderDeps extends RankedJobReaderDeps {
@@ -11,11 +11,14 @@ export interface SharedJobReaderDeps extends RankedJobReaderDeps {
 
 /** The lists of clients are shared for this long. A job, its allocations and their health are read for each request. */
 const SHARED_FOR_MS = 5_000;
+/** Reading the details of 1,000 clients can take longer than the lists are shared. */
+const DETAILS_SHARED_FOR_MS = 60_000;
 
 export class SharedJobReader {
   readonly #queue = new SharedReadQueue<RankedJob | undefined>();
   #reader: RankedJobReader | undefined;
   #createdAtMs = -Infinity;
+  #details: { byId: ClientsById; atMs: number } | undefined;
 
   constructor(private readonly deps: SharedJobReaderDeps) {}
 
@@ -27,7 +30,9 @@ export class SharedJobReader {
   async #readNow(name: JobName): Promise<RankedJob | undefined> {
     const nowMs = this.deps.clock.monoMs();
     if (this.#reader === undefined || nowMs - this.#createdAtMs >= SHARED_FOR_MS) {
-      this.#reader = new RankedJobReader(this.deps);
+      if (this.#details === undefined || nowMs - this.#details.atMs >= DETAILS_SHARED_FOR_MS)
+        this.#details = { byId: new Map(), atMs: nowMs };
+      this.#reader = new RankedJobReader(this.deps, this.#details.byId);
       this.#createdAtMs = nowMs;
     }
     try {
@@ -35,6 +40,7 @@ export class SharedJobReader {
     } catch (error) {
       // The reader would repeat the error of a failed list.
       this.#reader = undefined;
+      this.#details = undefined;
       throw error;
     }
   }

@@ -3,16 +3,22 @@ import { rankAffinities } from "../../../../../src/features/steering/ranks/block
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
 /** Returns a reader of 20 following jobs, and the filters with which it has listed the clients. */
-function sidecar() {
+function sidecar(more = {}) {
   const model = new EligibilityModel(3);
   model.ranks = [1, 2, 3];
   const group = { Affinities: rankAffinities("near"), Services: [{ Checks: [{ Name: "http" }] }] };
-  for (let i = 0; i < 20; i++) model.addJobOnNodes(`job-${i}`, [1, 2, 3], { followsRanks: true, group });
+  for (let i = 0; i < 20; i++)
+    model.addJobOnNodes(`job-${i}`, [1, 2, 3], { followsRanks: true, group: { ...group, ...more } });
   const nomad = model.nomad();
   const lists: string[] = [];
+  const details: string[] = [];
   const reader = new SharedJobReader({
     steering: {
       ...nomad,
+      client: (id) => {
+        details.push(id);
+        return nomad.client(id);
+      },
       clientsWithMeta: (key, value) => {
         lists.push(`${key}=${value}`);
         return nomad.clientsWithMeta(key, value);
@@ -23,7 +29,7 @@ function sidecar() {
     dependents: model.dependents(),
     clock: model.time,
   });
-  return { model, lists, read: (jobId = "job-0") => reader.read({ namespace: "default", jobId }) };
+  return { model, lists, details, read: (jobId = "job-0") => reader.read({ namespace: "default", jobId }) };
 }
 
 describe("SharedJobReader", () => {
@@ -34,6 +40,17 @@ describe("SharedJobReader", () => {
     model.ranks = [4, 4, 4];
     await model.passSeconds(5);
     expect((await read())?.rankings[0]?.clients.map(({ rank }) => rank)).toEqual([4, 4, 4]);
+  });
+
+  test("reads each client's metadata once a minute", async () => {
+    const { model, details, read } = sidecar({ Spreads: [{ Attribute: "${meta.rack}" }] });
+    for (let i = 0; i < 6; i++) {
+      await read(`job-${i}`);
+      await model.passSeconds(10);
+    }
+    expect(details).toHaveLength(3);
+    await read();
+    expect(details).toHaveLength(6);
   });
 
   test("reads health anew for each request", async () => {
