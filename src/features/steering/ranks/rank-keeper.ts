@@ -229,7 +229,7 @@ export class RankKeeper {
     const readyClients = view.clients.filter(({ id }) => this.deps.metadata.isReady(id));
     const found = names.filter((name) => !this.#missing.has(name));
     this.#inventory = { known: [...stored, ...found, ...retired], readyClients };
-    await written.store([...names, ...retired], entries);
+    await written.store([...names, ...retired]);
 
     const { warnings, ...failure } = await this.#apply(view, retired, signal);
     // A write that hangs, as in an election of Consul, must not delay the next round.

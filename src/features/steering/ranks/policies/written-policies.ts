@@ -5,9 +5,8 @@
 import * as json from "../../../../base/json/json-fields.js";
 import type { ConsulApi } from "../../../../agents/consul/api.js";
 import { placementPrefix } from "../../../../beacon/records/consul-documents.js";
-import { matchesPattern } from "./ranked-names.js";
 
-/** The stored format has one key for the policies that a pattern matches, and one for the others. */
+/** Up to release 0.13, the policies that a pattern matches are stored under a key of their own. */
 const KEYS = { matched: "matched-ranks", named: "ranks" } as const;
 
 const policyNames = json.property("policies", json.validItems(json.string));
@@ -16,8 +15,8 @@ type Kv = Pick<ConsulApi, "kvGet" | "kvPut" | "kvDelete">;
 
 export interface WrittenPolicies {
   names: string[];
-  /** Replaces the names. `entries` are those of --nomad-policies. Rejects with ConsulError. */
-  store(names: readonly string[], entries: readonly string[]): Promise<void>;
+  /** Replaces the names. Rejects with ConsulError. */
+  store(names: readonly string[]): Promise<void>;
 }
 
 /** Rejects with ConsulError. */
@@ -30,10 +29,9 @@ export async function readWrittenPolicies(
   const named = await readList(consul, placementPrefix(datacenter) + KEYS.named, signal);
   return {
     names: [...new Set([...matched.names, ...named.names])],
-    store: async (names, entries) => {
-      const isMatched = (name: string) => entries.some((entry) => matchesPattern(entry, name));
-      await matched.store(names.filter(isMatched).sort());
-      await named.store(names.filter((name) => !isMatched(name)).sort());
+    store: async (names) => {
+      await named.store(names.toSorted());
+      await matched.store([]);
     },
   };
 }
