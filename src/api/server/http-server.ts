@@ -212,7 +212,7 @@ export class HttpApi {
     try {
       return await result(body);
     } catch (failure) {
-      // The status is not 500, because clients of earlier releases expect 400.
+      // The status is not 500, because clients of Vistara Hypercore expect 400.
       return { ...errorResponse(400, errorMessage(failure)), failure };
     } finally {
       endRequest();

@@ -88,7 +88,7 @@ async function readDocuments(
       problem: problem || undefined,
     };
   } catch (error) {
-    // A sidecar before release 0.4 does not serve incidents.
+    // Another server of this API, such as Vistara Hypercore, has no incidents.
     if (error instanceof ApiError && error.code === "unimplemented") return { documents: [] };
     throw error;
   }
