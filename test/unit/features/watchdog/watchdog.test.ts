@@ -118,8 +118,7 @@ function cluster(sidecars = 3) {
       await Promise.allSettled([watchdog.check(signal), watchdog.checkClients(signal)]);
     return watchdog.stateFields();
   };
-  const writeRanks = async (entry = "near-pg") =>
-    (await readWrittenPolicies(kv, "dc2", signal)).store(["near-pg"], [entry]);
+  const writeRanks = async () => (await readWrittenPolicies(kv, "dc2", signal)).store(["near-pg"]);
   return { kv, clock, world, names, nodes, members, addClient, watchdogOn, runFor, writeRanks, samples };
 }
 
@@ -129,9 +128,9 @@ describe("Watchdog", () => {
     expect([await runFor(300), world.gauge]).toEqual([{}, undefined]);
   });
 
-  test.each(["near-pg", "near-*"])("reports ranks of %s without a leader, until one leads", async (entry) => {
+  test("reports ranks without a leader, until one leads", async () => {
     const { world, clock, runFor, writeRanks } = cluster();
-    await writeRanks(entry);
+    await writeRanks();
     const leaderlessSinceMs = clock.nowMs();
     expect([await runFor(40), world.gauge]).toEqual([{ leaderlessSinceMs }, false]);
     world.lock = "held";
@@ -151,7 +150,7 @@ describe("Watchdog", () => {
 
   test("ends its report when the ranks have been removed", async () => {
     const { kv, world, runFor, writeRanks } = cluster();
-    await writeRanks("*");
+    await writeRanks();
     expect(await runFor(60)).toHaveProperty("leaderlessSinceMs");
     await forgetWrittenPolicies(kv, "dc2");
     expect([await runFor(10), world.gauge]).toEqual([{}, undefined]);

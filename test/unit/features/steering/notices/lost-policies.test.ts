@@ -51,7 +51,7 @@ async function restored(names?: string[]) {
   await cluster.store(NAME, POLICY);
   expect([await dueAfter(2), job.searches]).toEqual([[], 0]);
   await cluster.kv.kvDelete(policyNameKey(NAME));
-  await (await readWrittenPolicies(cluster.kv, "dc1", signal)).store([], []);
+  await (await readWrittenPolicies(cluster.kv, "dc1", signal)).store([]);
   expect(await dueAfter(2)).toEqual([NAME]);
   return all;
 }

@@ -84,7 +84,7 @@ describe("an instance that warns", () => {
 
   test("stays a replica if it had the tag beside the primary, until it passes", async () => {
     const { cluster, register, status } = await withPrimary("master");
-    cluster.listError = new NomadError("no-leader", "No cluster leader");
+    cluster.listError = new NomadError("no-leader", "clients", "No cluster leader");
     await register(warns("node-4"));
     cluster.listError = undefined;
     expect(await register(warns("node-4"))).toBe("113333");
