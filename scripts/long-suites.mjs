@@ -41,7 +41,7 @@ export const LONG_SUITES = [
       "Repeats the tests of `startTestCluster()` on a Consul with ACLs and TLS. To do that for one file, set " +
       "`HYPERCORE_TEST_SECURED=1` for `npm test`.",
     needs: ["root", "micromamba"],
-    minutes: 70,
+    minutes: 30,
     alone: true,
     tests: [...SECURABLE_TESTS, ...long("churn", "placement-spread", "restarts")],
     env: { HYPERCORE_TEST_SECURED: "1" },
@@ -247,7 +247,7 @@ export const LONG_SUITES = [
       "Cuts off a zone, and later drains each client, under a job that has only its own spread and `ibrl_rebalance`. " +
       "It must be even again within ten minutes, without a failed request.",
     needs: ["root", "micromamba"],
-    minutes: 25,
+    minutes: 20,
     tests: long("rebalancing"),
   },
   {
@@ -294,7 +294,7 @@ export const LONG_SUITES = [
       "Takes a database whose replicas only warn through an outage, a second host and a failover, with its message. " +
       "It also disconnects the client of a service in Nomad's registry.",
     needs: ["root", "micromamba"],
-    minutes: 14,
+    minutes: 10,
     tests: long("primaries"),
   },
   {
