@@ -34,7 +34,7 @@ describe("a pattern in --nomad-policies", () => {
     expect(cluster.ranks("team-z3")).toEqual("--");
   });
 
-  test("takes a name that was literal out of the list that release 0.6 reads", async () => {
+  test("takes over a name that was literal, without a write to a client", async () => {
     const cluster = twoNodes();
     await cluster.store("team-a", CHEAP_ONLY);
     for (const entry of ["team-a", "team-*"]) {
@@ -42,7 +42,7 @@ describe("a pattern in --nomad-policies", () => {
       await cluster.time.pass(60_000);
     }
     const { value } = await cluster.kv.kvGet("ibrl/v1/placement/dc1/ranks");
-    expect(Buffer.from(value?.value ?? []).toString()).toBe('{"policies":["low-latency"]}');
+    expect(Buffer.from(value?.value ?? []).toString()).toBe('{"policies":["low-latency","team-a"]}');
     expect(cluster.ranks("team-a")).toEqual("19");
     expect(cluster.writes).toEqual(2);
   });
