@@ -620,8 +620,11 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
         await page.locator(".charts li:nth-child(4) svg[aria-label^=Usually]").waitFor();
         return countHeapObjects(session);
       };
-      const before = await heapObjectsAfter(100);
-      expect((await heapObjectsAfter(400)) - before).toBeLessThan(200);
+      // About every other count includes one earlier render of 880 objects. That comes and goes, whereas a leak stays.
+      const before = Math.min(await heapObjectsAfter(100), await heapObjectsAfter(10));
+      let after = await heapObjectsAfter(400);
+      for (let counts = 1; counts < 10 && after - before >= 200; counts += 1) after = await heapObjectsAfter(10);
+      expect(after - before).toBeLessThan(200);
     },
     { speed: 1_000 },
   );
