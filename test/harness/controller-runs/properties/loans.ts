@@ -104,12 +104,12 @@ export class Loans {
     const { records, isExcluded, client, joinsAtMs = 0, firstRecordAtMs = Infinity } = machine;
     const { nomad, faults, timeline } = this.world;
     if (isExcluded || records === "enough" || records === "refused") return true;
-    // If all ranked clients vanish or are drained while nobody leads, the next leader makes a first ranking, which lends
-    // nothing. ClientMetadata.hasJoinedRankedCluster() states that limit.
-    const hasRankedClient = this.autoscaler.machines.some(
-      (one) => !one.client.isDown && !one.client.isDraining && rankOf(one, POLICY) > 0,
+    // If every ranked client has changed since this one joined, the next leader cannot tell that from a first ranking,
+    // which lends nothing. ClientMetadata.hasJoinedRankedCluster() states that limit.
+    const showsEarlierRank = this.autoscaler.machines.some(
+      (one) => one.client.modifyIndex < client.createIndex && rankOf(one, POLICY) > 0,
     );
-    if (this.world.leader === undefined && !hasRankedClient) return true;
+    if (this.world.leader === undefined && rankOf(machine, POLICY) === 0 && !showsEarlierRank) return true;
     if (records === "few" && (faults.has("lossy node") || this.#peersOf(machine).length === 0)) return true;
     if (timeline.nowMs - firstRecordAtMs >= 5 * MINUTE_MS) return true;
     if (!this.autoscaler.turnover.isInstalled && timeline.nowMs - joinsAtMs >= 10 * MINUTE_MS) return true;
@@ -173,10 +173,10 @@ export class Loans {
     const frozen = this.autoscaler.machines
       .filter((one) => !hasTarget && zoneOf(one.client.index) === zone && one.price === machine.price && !isMarked(one))
       .map((one) => rankOf(one, policy));
+    const lacksLenders = alike.length === 0 && !frozen.some((rank) => rank > 0 && rank < NO_DATA);
     return {
       ranks: [...(lent.length > 0 ? lent : withoutLenders), ...frozen],
-      isDenied:
-        !isCompared(machine) || refused.some((one) => rankOf(one, policy) === 9) || (isPriced && alike.length === 0),
+      isDenied: !isCompared(machine) || refused.some((one) => rankOf(one, policy) === 9) || (isPriced && lacksLenders),
       mayBeDenied: !isCompared(machine) || refused.length > 0 || (isPriced && mayLackLenders),
     };
   }
