@@ -54,7 +54,7 @@ export default class Install extends PlainCommand {
 
     "beacon-price": text("Settings", "PRICE", "Price of each node's traffic, in US dollars per GB."),
     "beacon-price-to": text("Settings", "PRICES", "Prices by destination, such as same-zone=0,internet=0.09."),
-    "beacon-price-from": text("Settings", "PRICES", "Prices of incoming traffic, such as internet=0."),
+    "beacon-price-from": text("Settings", "PRICES", "Prices of incoming traffic, such as all=0."),
     "zone-from-datacenter": toggle("Settings", "Use the Nomad datacenter as the zone of a node that has none."),
     "traffic-meter": text("Settings", "nft|off", "Count each job's traffic. Default: off."),
     "beacon-events": text("Settings", "on|off", "Also send beacons as Consul events. Default: off."),

@@ -43,7 +43,7 @@ export function leaderGauges(registry: Registry, { hasPrivateReads = false } = {
   );
   const staying = gaugeBy(
     "hypercore_ibrl_allocations_staying",
-    "Number of allocations that should move off a faulty or worse-ranked node but have not moved, by reason.",
+    "Number of allocations that should leave a faulty or worse-ranked node, or be rebalanced, but have not moved, by reason.",
     "reason",
   );
   return {
