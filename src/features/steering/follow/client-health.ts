@@ -27,6 +27,8 @@ interface Observed {
   condition: NodeCondition | undefined;
   /** The time at which a drain was last seen. */
   drained: Since | undefined;
+  /** The monotonic time at which its node last shared a fault with others. */
+  sharedFaultAtMs: number;
   byPolicy: Map<string, History>;
 }
 
@@ -69,7 +71,8 @@ export class ClientHealth {
         const state = isDrained ? "drain" : stateOf(client, policy, condition, before);
         byPolicy.set(policy, historyAfter(before, state, now));
       }
-      return { client, condition, drained: isDrained ? now : last?.drained, byPolicy };
+      const sharedFaultAtMs = condition?.sharesFault ? now.sinceMonoMs : (last?.sharedFaultAtMs ?? -Infinity);
+      return { client, condition, drained: isDrained ? now : last?.drained, sharedFaultAtMs, byPolicy };
     };
     const byId = new Map(clients.map((client) => [client.id, observe(client)]));
     this.#purged = this.drains().filter(
@@ -93,6 +96,11 @@ export class ClientHealth {
   isSuspect(clientId: string): boolean {
     const condition = this.#byId.get(clientId)?.condition;
     return condition !== undefined && !isSound(condition);
+  }
+
+  /** Returns true if a fault for which no single node is to blame has affected the client since this monotonic time. */
+  hasSharedFaultSince(clientId: string, monoMs: number): boolean {
+    return (this.#byId.get(clientId)?.sharedFaultAtMs ?? -Infinity) >= monoMs;
   }
 
   /** Returns the last drain of each client that has had one. */

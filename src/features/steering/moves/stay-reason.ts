@@ -148,6 +148,9 @@ const REASONS = {
     "faulty-node": ({ node }: { node: string }) =>
       `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
       "It continues when that node has recovered or is ineligible.",
+    "network-fault": () =>
+      "Rebalancing is on hold during and shortly after a network fault that affects several nodes. " +
+      "`hypercore cluster faults` describes it.",
     "waiting-to-rebalance": ({ untilMs, node }: { untilMs: number; node: string | undefined }, nowMs) =>
       `IBRL rebalances the group after ${formatUtcTime(untilMs, nowMs)} UTC, ` +
       (node === undefined ? "if it stays uneven." : `if ${node} stays healthy until then.`),

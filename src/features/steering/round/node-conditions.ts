@@ -1,5 +1,6 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
 import { isAboutClock } from "../../../beacon/diagnosis/causes/clocks.js";
+import type { Finding } from "../../../beacon/diagnosis/findings.js";
 import { outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -18,6 +19,8 @@ export interface NodeCondition {
   finding?: string;
   /** An `unclear` node might still be bad if it is not measured, is in maintenance, or has a fault marked as known. */
   isUnjudged?: boolean;
+  /** True if a bad fault of the whole cluster, or between groups of nodes, affects the node. That leaves its condition as it is. */
+  sharesFault?: boolean;
 }
 
 /** The durations are those that the placement leader has observed itself. */
@@ -68,6 +71,7 @@ export function classifyNodes(
   );
   const unjudged = new Set([...verdict.unlinked, ...known]);
   const failedByNetwork = new Set(verdict.missed.flatMap(({ node, cause }) => (cause?.level === "bad" ? node : [])));
+  const sharedFaults = verdict.findings.filter(isSharedFault);
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
     const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
@@ -78,9 +82,15 @@ export function classifyNodes(
     if (finding?.level === "bad" && !isAboutClock(finding))
       return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnjudged = unjudged.has(name) || fault?.isMaintenance === true;
-    return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged };
+    const sharesFault = sharedFaults.some(({ scope, nodes: ends }) => scope === "cluster" || ends.includes(name));
+    return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged, sharesFault };
   };
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
+}
+
+function isSharedFault(finding: Finding): boolean {
+  const { scope, level, links } = finding;
+  return (scope === "cluster" || scope === "boundary") && level === "bad" && links > 0 && !isAboutClock(finding);
 }
 
 /**

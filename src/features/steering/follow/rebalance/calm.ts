@@ -57,7 +57,9 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   const isRisk = (client: RankedClient) =>
     (health.isSuspect(client.id) || isPoor(client)) && !(isGuarded(group) && isPoor(client.held ?? client));
   const faulty = clients.find((client) => client.isSchedulable && isRisk(client));
-  return faulty && { code: "faulty-node", node: nameOf(faulty) };
+  if (faulty !== undefined) return { code: "faulty-node", node: nameOf(faulty) };
+  const isAffected = ({ id }: RankedClient) => health.hasSharedFaultSince(id, monoMs - delays.usualMs);
+  return clients.some(isAffected) ? { code: "network-fault" } : undefined;
 }
 
 /**

@@ -843,6 +843,27 @@ describe("classifyNodes", () => {
     expect(classify({ knownUntilMs: Number.MAX_SAFE_INTEGER })).toMatchObject({ isUnjudged: true });
   });
 
+  test.each<{ title: string; isLossy: (a: number, b: number) => boolean; scope: string; shared: string }>([
+    { title: "all links", isLossy: () => true, scope: "cluster", shared: "xxxxxx" },
+    { title: "a zone's uplink", isLossy: (a, b) => a > 3 !== b > 3, scope: "boundary", shared: "xxxxxx" },
+    { title: "one link", isLossy: (a, b) => a + b === 3, scope: "link", shared: "------" },
+  ])(
+    "calls no node bad for loss on $title, and marks those that share the fault",
+    async ({ isLossy, scope, shared }) => {
+      const zones = new SimulatedNetwork(6, 2);
+      await zones.time.pass(120_000);
+      zones.impairment = ({ from, to, protocol }) =>
+        isLossy(from, to) && protocol === "probe" && zones.random() < 0.2 ? undefined : 0;
+      await zones.time.pass(180_000);
+      const nodes = zones.hosts.map((host) => host.view());
+      const verdict = clusterHealthOf({ nodes, silent: [], nowMs: zones.time.nowMs() });
+      expect(verdict.findings).toMatchObject([{ scope, level: "bad" }]);
+      const all = [...classifyNodes(nodes, verdict)!.values()];
+      expect(all.map(({ condition }) => condition)).toEqual(Array(6).fill("good"));
+      expect(all.map(({ sharesFault }) => (sharesFault ? "x" : "-")).join("")).toBe(shared);
+    },
+  );
+
   test("does not classify a node as bad if it replies to probes but has stopped publishing", async () => {
     const healthy = new SimulatedNetwork(4, 1);
     await healthy.time.pass(120_000);

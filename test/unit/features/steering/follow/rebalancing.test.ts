@@ -289,6 +289,15 @@ describe("rebalancing waits", () => {
     expect(await nodesAfterMinutes(3)).toBe("123456");
   });
 
+  test("during a fault for which no single node is to blame, and for five minutes after it", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    for (const n of [4, 5, 6]) model.hosts.get(`node-${n}`)!.sharesFault = true;
+    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual(["112344", ["network-fault"]]);
+    for (const n of [4, 5, 6]) model.setNode(n, "good");
+    expect(await nodesAfterMinutes(4.5)).toBe("112344");
+    expect(await nodesAfterMinutes(3)).toBe("123456");
+  });
+
   test("for a client that has returned, also with a move that has another target", async () => {
     const { model, nodesAfterMinutes } = cluster({ onNodes: [1, 1, 1, 1, 3, 3], zones: "aabc" });
     model.setNode(4, "unresponsive");
