@@ -149,8 +149,8 @@ const REASONS = {
       `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
       "It continues when that node has recovered or is ineligible.",
     "network-fault": () =>
-      "Rebalancing is on hold during and shortly after a network fault that affects several nodes. " +
-      "`hypercore cluster faults` describes it.",
+      "Rebalancing is on hold during and shortly after a network fault that affects the job's clients. " +
+      "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add --accept`.",
     "waiting-to-rebalance": ({ untilMs, node }: { untilMs: number; node: string | undefined }, nowMs) =>
       `IBRL rebalances the group after ${formatUtcTime(untilMs, nowMs)} UTC, ` +
       (node === undefined ? "if it stays uneven." : `if ${node} stays healthy until then.`),

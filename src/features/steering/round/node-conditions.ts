@@ -19,7 +19,7 @@ export interface NodeCondition {
   finding?: string;
   /** An `unclear` node might still be bad if it is not measured, is in maintenance, or has a fault marked as known. */
   isUnjudged?: boolean;
-  /** True if a bad fault of the whole cluster, or between groups of nodes, affects the node. That leaves its condition as it is. */
+  /** True if the node's links have a bad fault for which no single node is to blame. That leaves its condition as it is. */
   sharesFault?: boolean;
 }
 
@@ -88,9 +88,10 @@ export function classifyNodes(
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
 }
 
+/** A link counts too, because a new node's fault shows on its links before they have enough probes to blame it. */
 function isSharedFault(finding: Finding): boolean {
   const { scope, level, links } = finding;
-  return (scope === "cluster" || scope === "boundary") && level === "bad" && links > 0 && !isAboutClock(finding);
+  return scope !== "host" && level === "bad" && links > 0 && !isAboutClock(finding);
 }
 
 /**

@@ -846,7 +846,7 @@ describe("classifyNodes", () => {
   test.each<{ title: string; isLossy: (a: number, b: number) => boolean; scope: string; shared: string }>([
     { title: "all links", isLossy: () => true, scope: "cluster", shared: "xxxxxx" },
     { title: "a zone's uplink", isLossy: (a, b) => a > 3 !== b > 3, scope: "boundary", shared: "xxxxxx" },
-    { title: "one link", isLossy: (a, b) => a + b === 3, scope: "link", shared: "------" },
+    { title: "one link", isLossy: (a, b) => a + b === 3, scope: "link", shared: "xx----" },
   ])(
     "calls no node bad for loss on $title, and marks those that share the fault",
     async ({ isLossy, scope, shared }) => {
