@@ -15,7 +15,7 @@ const MAX_PAUSE_MS = 7 * DAY_MS;
 export default class ClusterPause extends ConsulCommand {
   static override summary = "Stop IBRL from moving allocations for a while.";
   static override description =
-    "During the pause, IBRL moves no allocation to a better node or off a bad node. " +
+    "During the pause, IBRL moves no allocation to a better node or off a bad node, and rebalances no job. " +
     "Ranks, eligibility and the failover of spawned workloads continue. A new pause replaces an earlier one.\n\n" +
     "The command waits until the placement leader confirms the pause. " +
     "Without a confirmation, the pause stays stored, and the command warns and exits with code 1. " +
