@@ -15,7 +15,7 @@ export interface Crossing {
   isOutward: boolean;
   /** True if the replacement did not reach a living client on the other side. */
   isWasted?: boolean;
-  /** A text that changes whenever anything but a move changes the clients or the group. */
+  /** A text that changes whenever anything but a move changes the clients or the group, and with the database's host. */
   circumstances: string;
 }
 
@@ -120,7 +120,8 @@ export class Sides {
     const unmoved = allocations.filter(
       (one) => one.placed.group === spec && !stops.some((stop) => stop.allocation === one),
     );
-    return [spec.name, version, unmoved.length, ...clients.map(({ modifyIndex }) => modifyIndex)].join();
+    const indexes = clients.map(({ modifyIndex }) => modifyIndex);
+    return [spec.name, version, unmoved.length, this.world.database, ...indexes].join();
   }
 
   /** Returns the client of each live allocation on that side. */
