@@ -72,6 +72,8 @@ export function classifyNodes(
   const unjudged = new Set([...verdict.unlinked, ...known]);
   const failedByNetwork = new Set(verdict.missed.flatMap(({ node, cause }) => (cause?.level === "bad" ? node : [])));
   const sharedFaults = verdict.findings.filter(isSharedFault);
+  const hasClusterFault = sharedFaults.some(({ scope }) => scope === "cluster");
+  const endsOfFaults = new Set(sharedFaults.flatMap(({ nodes: ends }) => ends));
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
     const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
@@ -82,7 +84,7 @@ export function classifyNodes(
     if (finding?.level === "bad" && !isAboutClock(finding))
       return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnjudged = unjudged.has(name) || fault?.isMaintenance === true;
-    const sharesFault = sharedFaults.some(({ scope, nodes: ends }) => scope === "cluster" || ends.includes(name));
+    const sharesFault = hasClusterFault || endsOfFaults.has(name);
     return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged, sharesFault };
   };
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
