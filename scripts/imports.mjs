@@ -42,7 +42,7 @@ const LAYERS = [
   "features/steering/notices/",
   "features/steering/explain/",
   "features/steering/round-loop.ts",
-  "features/steering/follow/",
+  "features/steering/planner/",
   "features/steering/ranks/",
   "features/steering/hosts/",
   "features/steering/sites/",

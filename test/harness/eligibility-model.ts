@@ -9,7 +9,7 @@ import { steeringCalls, type NomadSteering } from "../../src/agents/nomad/steeri
 import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
 import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
-import { RankFollower } from "../../src/features/steering/follow/rank-follower.js";
+import { MovePlanner } from "../../src/features/steering/planner/move-planner.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
 import { DependentJobs } from "../../src/features/steering/moves/dependent-jobs.js";
 import {
@@ -244,7 +244,7 @@ export class EligibilityModel {
         };
       });
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
-    const follower = new RankFollower({
+    const planner = new MovePlanner({
       nomad: this.nomad(),
       health: this.health(),
       dependents: this.dependents(),
@@ -266,7 +266,7 @@ export class EligibilityModel {
       clock: this.time,
       logger,
     });
-    this.startLeader(mode, { follower });
+    this.startLeader(mode, { planner });
   }
 
   dependents(): DependentJobs {

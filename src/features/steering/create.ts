@@ -3,8 +3,8 @@ import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/v
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
-import { policiesOf } from "./follow/follow-rules.js";
-import { RankFollower } from "./follow/rank-follower.js";
+import { policiesOf } from "./planner/follow-rules.js";
+import { MovePlanner } from "./planner/move-planner.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./round/node-conditions.js";
 import { ClientMetadata } from "./ranks/client-metadata.js";
@@ -70,7 +70,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
   });
   const health = new HealthReader({ consul, nomad: nomad.steering, clock });
   const dependents = new DependentJobs({ nomad: nomad.steering, clock });
-  const follower = new RankFollower({
+  const planner = new MovePlanner({
     nomad: nomad.steering,
     health,
     dependents,
@@ -90,7 +90,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
     metrics,
     guard,
     mode: settings.eligibility,
-    follower,
+    planner,
     standingOf: (clientId, group) => {
       const client = ranks.current()?.find(({ id }) => id === clientId);
       return { node: client?.node, rank: client?.ranks.get(policiesOf(group)[0] ?? "") };
@@ -115,7 +115,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const loops: Loops = {
     eligibility: (signal) => rounds.run(signal),
     ranks: (signal) => ranks.run(signal),
-    ...noticeLoops(core, placement, { ranks, follower, rounds, guard, health, leads }),
+    ...noticeLoops(core, placement, { ranks, planner, rounds, guard, health, leads }),
   };
   const jobReader = new SharedJobReader({ ...nomad, health, dependents, clock });
   return {

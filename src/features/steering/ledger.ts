@@ -51,7 +51,7 @@ export const servedFields = {
   instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
 };
 
-/** What a move of the follower is for, the most important first. follow/goals.ts measures them. */
+/** What a move of the planner is for, the most important first. planner/goals.ts measures them. */
 export const GOALS = [
   "faulty", // No allocation runs on a poor or refused client.
   "near", // At least half of the group runs in the target's zone.
@@ -89,7 +89,7 @@ const moveFields = {
   endedAtMs: optional(count),
   /** True while the allocation's end is long overdue. A leader of release 0.13 drops the flag. */
   isLingering: optional(flag),
-  /** A sentence that says why the follower moves the allocation. An evacuation has none. */
+  /** A sentence that says why the planner moves the allocation. An evacuation has none. */
   rankReason: optional(string),
   goal,
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
@@ -147,7 +147,7 @@ const attemptFields = {
   ),
 };
 
-/** Describes how a group's rebalancing has fared (follow/rebalance/misses.ts). */
+/** Describes how a group's rebalancing has fared (planner/rebalance/misses.ts). */
 export type Rebalancing = RecordOf<typeof rebalancingFields>;
 const rebalancingFields = {
   namespace: text,
@@ -173,7 +173,7 @@ const actionFields = {
   allocationId: optional(text),
 };
 
-/** The first move that a group in a dry run would have made after a change of the ranks (follow/dry-run.ts). */
+/** The first move that a group in a dry run would have made after a change of the ranks (planner/dry-run.ts). */
 export type DryRunRecord = RecordOf<typeof dryRunFields>;
 const dryRunFields = {
   ...actionFields,

@@ -11,7 +11,7 @@ import { ledgerKey } from "../placement/leader/ledger-key.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
-import type { RankFollower } from "./follow/rank-follower.js";
+import type { MovePlanner } from "./planner/move-planner.js";
 import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
@@ -20,7 +20,7 @@ import type { UpdateGuard } from "./update-guard.js";
 
 export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   mode: Exclude<EligibilityMode, "stopping">;
-  follower?: RankFollower | undefined;
+  planner?: MovePlanner | undefined;
   guard: Pick<UpdateGuard, "check">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   metrics: Pick<SteeringMetrics, "setStays">;
@@ -112,7 +112,7 @@ export class RoundLoop {
   }
 
   async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
-    const { consul, clock, leads, conditions, follower, metrics } = this.deps;
+    const { consul, clock, leads, conditions, planner, metrics } = this.deps;
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
@@ -120,20 +120,20 @@ export class RoundLoop {
     this.stays = datacenter === undefined ? [] : this.#mover.stays();
     // A placer that does not lead clears the gauge only once, because its watchdog sets it too.
     if (datacenter !== undefined || hadStays) metrics.setStays(this.stays);
-    if (datacenter === undefined || this.#conditions.state !== "fresh") follower?.pauseWaits();
+    if (datacenter === undefined || this.#conditions.state !== "fresh") planner?.pauseWaits();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
       return;
     }
-    if (mode === "off" && follower === undefined && this.#ledgerState === "idle") return;
+    if (mode === "off" && planner === undefined && this.#ledgerState === "idle") return;
     const before = this.#conditions;
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
     const { notes, move } = stored.ledger;
     this.#ledgerState = notes.length === 0 && move === undefined ? "idle" : "busy";
-    if (mode !== "stopping" && (mode !== "off" || follower !== undefined)) {
+    if (mode !== "stopping" && (mode !== "off" || planner !== undefined)) {
       const inLedger = notes.map(({ node }) => node);
       this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
       // With "off", nodes become eligible again whatever the view shows.

@@ -1,7 +1,7 @@
 /** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
 import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/steering/calls.js";
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
-import { RankFollower } from "../../../src/features/steering/follow/rank-follower.js";
+import { MovePlanner } from "../../../src/features/steering/planner/move-planner.js";
 import { DependentJobs } from "../../../src/features/steering/moves/dependent-jobs.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
 import { guardSpread, rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
@@ -53,7 +53,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     metrics: { setStays: () => {} },
     mode: "off",
     guard: { check: async () => [] },
-    follower: new RankFollower({
+    planner: new MovePlanner({
       nomad,
       health,
       dependents,

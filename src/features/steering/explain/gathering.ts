@@ -1,8 +1,8 @@
 /** Says which allocations a spread keeps far from the target, and whether a group is gathered or uneven. It is pure. */
 import { REBALANCE_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Decision } from "../../../policy/decide.js";
-import type { Unevenness } from "../follow/rebalance/unevenness.js";
-import { surplusSide } from "../follow/sides.js";
+import type { Unevenness } from "../planner/rebalance/unevenness.js";
+import { surplusSide } from "../planner/sides.js";
 import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
 import { otherRegionWarning } from "../sites/other-regions.js";
 import type { Sites } from "../sites/site-latencies.js";

@@ -19,14 +19,14 @@ import {
   reasonNotToFollow,
   reasonNotToRebalance,
   rebalanceModeOf,
-} from "../follow/follow-rules.js";
-import { findUnevenness } from "../follow/rebalance/unevenness.js";
+} from "../planner/follow-rules.js";
+import { findUnevenness } from "../planner/rebalance/unevenness.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
 import { type JobState, stalledUpdate } from "../moves/stalled-update.js";
 import { type GroupObstacle, stayText } from "../moves/stay-reason.js";
-import { canCancelRanks, ownRulesOf } from "../follow/own-rules.js";
-import { hasSideSpread, renderedBlocksOf } from "../follow/sides.js";
+import { canCancelRanks, ownRulesOf } from "../planner/own-rules.js";
+import { hasSideSpread, renderedBlocksOf } from "../planner/sides.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";

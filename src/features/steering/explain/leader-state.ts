@@ -5,7 +5,7 @@ import { parseLeaderReport } from "../../placement/leader/leader-report.js";
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
-import { pauseAfterFailure } from "../follow/timing-rules.js";
+import { pauseAfterFailure } from "../planner/timing-rules.js";
 import { type AllocationMove, isRebalancing, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";

@@ -16,7 +16,7 @@ import {
 import type { MoveMode } from "../../../agents/nomad/steering/move-keys.js";
 import { flag, type RecordOf } from "../../../base/fields.js";
 import { parseObject } from "../../../base/json/read-json.js";
-import type { RenderedBlocks } from "../follow/sides.js";
+import type { RenderedBlocks } from "../planner/sides.js";
 import type { Rank } from "../ranks/rank.js";
 
 /** No policy can have this name. */
@@ -50,7 +50,7 @@ const rebalancingFields = {
   hasKey: flag,
   /** What keeps the group from being rebalanced, whether or not it has opted in. */
   obstacle: optional(string),
-  /** A move that would even the group out (follow/rebalance/unevenness.ts). */
+  /** A move that would even the group out (planner/rebalance/unevenness.ts). */
   uneven: optional(object({ attribute: optional(string), from: unevenEnd, to: unevenEnd })),
 };
 

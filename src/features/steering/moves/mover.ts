@@ -14,7 +14,7 @@ import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
 
 export interface MoverDeps extends EvacuatorDeps, Pick<MoveTrackerDeps, "standingOf"> {
-  follower?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
+  planner?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
 }
@@ -30,8 +30,8 @@ export class Mover {
 
   constructor(private readonly deps: MoverDeps) {
     this.#evacuator = new Evacuator(deps);
-    this.#searches = [this.#evacuator, deps.follower ?? []].flat();
-    this.#tracker = new MoveTracker({ ...deps, onServed: (move) => deps.follower?.limit.noteServed(move) });
+    this.#searches = [this.#evacuator, deps.planner ?? []].flat();
+    this.#tracker = new MoveTracker({ ...deps, onServed: (move) => deps.planner?.limit.noteServed(move) });
   }
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
@@ -67,8 +67,8 @@ export class Mover {
   async #nextStep(round: Round): Promise<MoveStep> {
     const { mode, ledger, conditions, signal } = round;
     const { move } = ledger;
-    const { follower } = this.deps;
-    const isOff = mode === "off" && follower === undefined;
+    const { planner } = this.deps;
+    const isOff = mode === "off" && planner === undefined;
     if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
     const { state, nodes } = conditions;
     if (state !== "fresh") return {};
@@ -85,18 +85,18 @@ export class Mover {
     const replacing = progress.replacing?.filter(({ isLingering }) => !isLingering);
     return {
       ...progress,
-      ...(await follower?.findNextMove({ ...round, ledger: { ...ledger, ...progress, replacing } }, avoided)),
+      ...(await planner?.findNextMove({ ...round, ledger: { ...ledger, ...progress, replacing } }, avoided)),
     };
   }
 
   /** If the stop is skipped or fails, the move stays in the ledger until it times out, as after a lost call to Nomad. */
   async #stop(move: AllocationMove, readAtMs: number, round: Round): Promise<void> {
-    const { nomad, follower, pause, clock, logger } = this.deps;
+    const { nomad, planner, pause, clock, logger } = this.deps;
     if (!(await pause.allowsMoves(round.signal))) return;
     const ageMs = clock.monoMs() - readAtMs;
     if (ageMs > MAX_READING_AGE_MS) {
       logger.warn({ job: move.jobId, ageMs }, "did not stop an allocation, because the group's health data is too old");
-      follower?.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
+      planner?.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
       return;
     }
     try {

@@ -3,7 +3,7 @@ import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { Core } from "../../../feature.js";
 import { type Loops, onTick } from "../../../runtime/loops.js";
 import type { Placement } from "../../placement/create.js";
-import type { RankFollower } from "../follow/rank-follower.js";
+import type { MovePlanner } from "../planner/move-planner.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { MoveTracker } from "../moves/move-tracker.js";
 import { countByReason } from "../moves/stay.js";
@@ -21,7 +21,7 @@ const INTERVAL_MS = 20_000;
 
 export interface SteeringParts {
   ranks: Pick<RankKeeper, "status" | "inventory" | "current" | "targetOf" | "areWritesBehind">;
-  follower: Pick<RankFollower, "jobs" | "limit" | "stays">;
+  planner: Pick<MovePlanner, "jobs" | "limit" | "stays">;
   rounds: Pick<RoundLoop, "stays">;
   guard: UpdateGuard;
   health: HealthReader;
@@ -29,7 +29,7 @@ export interface SteeringParts {
 }
 
 export function noticeLoops({ agents, settings, runtime }: Core, placement: Placement, parts: SteeringParts): Loops {
-  const { ranks, follower, rounds, guard, health, leads } = parts;
+  const { ranks, planner, rounds, guard, health, leads } = parts;
   const { consul, consulHealth } = agents;
   const { lock } = placement;
   const { clock } = runtime;
@@ -47,10 +47,10 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
       clock,
     }),
     guard,
-    moveLimit: () => follower.limit.value,
+    moveLimit: () => planner.limit.value,
     stays: () => rounds.stays,
     misplaced: () => [
-      ...follower.stays().filter((stay) => isMisplaced(stay, ranks.targetOf(stay.policy ?? ""))),
+      ...planner.stays().filter((stay) => isMisplaced(stay, ranks.targetOf(stay.policy ?? ""))),
       // The other stays are those of evacuations.
       ...(placement.settings.eligibility === "on" ? rounds.stays.filter(({ goal }) => goal === undefined) : []),
     ],
@@ -58,7 +58,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   });
   const failovers = new Failovers({
     consul,
-    follower,
+    planner,
     targetOf: (policy) => ranks.targetOf(policy),
     areRanksShown: (policy) =>
       !ranks.areWritesBehind() &&
@@ -66,9 +66,9 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
     ...leader,
   });
   const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
-  const permissions = new NamespacePermissions({ nomad, jobs: follower.jobs, ownNamespace, clock });
+  const permissions = new NamespacePermissions({ nomad, jobs: planner.jobs, ownNamespace, clock });
   const testPermissions = (signal: AbortSignal) =>
-    permissions.update(leads() === undefined ? [] : follower.jobs.names, signal);
+    permissions.update(leads() === undefined ? [] : planner.jobs.names, signal);
   lock.addReport(() => ({ staying: countByReason(rounds.stays), namespaces: permissions.results() }));
   return {
     notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),

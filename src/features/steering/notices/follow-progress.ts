@@ -4,16 +4,16 @@ import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { isConsidered, policiesOf, reasonNotToFollow } from "../follow/follow-rules.js";
-import type { RankFollower } from "../follow/rank-follower.js";
-import { hasTurn } from "../follow/timing-rules.js";
+import { isConsidered, policiesOf, reasonNotToFollow } from "../planner/follow-rules.js";
+import type { MovePlanner } from "../planner/move-planner.js";
+import { hasTurn } from "../planner/timing-rules.js";
 import { type AllocationMove, type Ledger, seeksBetterRank } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
 import { classOf, isWellPlaced, stayText } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
 
 export interface FollowProgressDeps {
-  follower: Pick<RankFollower, "jobs" | "stays" | "limit">;
+  planner: Pick<MovePlanner, "jobs" | "stays" | "limit">;
   clock: Pick<Clock, "nowMs">;
 }
 
@@ -41,13 +41,13 @@ export async function readFollowProgress(
   ledger: Ledger,
   signal: AbortSignal,
 ): Promise<JobProgress[]> {
-  const { follower } = deps;
-  const lagging = follower.stays().filter((stay) => lagsBehind(stay) && policies.includes(stay.policy ?? ""));
+  const { planner } = deps;
+  const lagging = planner.stays().filter((stay) => lagsBehind(stay) && policies.includes(stay.policy ?? ""));
   const staysByJob = groupByKey(lagging, jobKey);
   const all: JobProgress[] = [];
-  for (const name of follower.jobs.names) {
+  for (const name of planner.jobs.names) {
     try {
-      const job = await follower.jobs.get(name, [], signal);
+      const job = await planner.jobs.get(name, [], signal);
       const progress = progressOf(job, policies, staysByJob.get(jobKey(name)) ?? [], ledger, deps);
       if (progress !== undefined) all.push({ ...name, ...progress });
     } catch (error) {
@@ -62,7 +62,7 @@ function progressOf(
   policies: readonly string[],
   stays: readonly Stay[],
   ledger: Ledger,
-  { follower, clock }: FollowProgressDeps,
+  { planner, clock }: FollowProgressDeps,
 ): Omit<JobProgress, keyof JobName> | undefined {
   const nowMs = clock.nowMs();
   const groups = [...job.groups].filter(
@@ -84,5 +84,5 @@ function progressOf(
   // A group that its job file ties down has no stays, wherever it runs.
   const [tie, ...others] = groups.map(([, one]) => (isConsidered(job, one) ? undefined : reasonNotToFollow(job, one)));
   if (tie !== undefined && !others.includes(undefined)) return { state: "stuck", reason: stayText(tie, nowMs) };
-  return { state: hasTurn(job, ledger, follower.limit.value, nowMs) ? "placed" : "unchecked" };
+  return { state: hasTurn(job, ledger, planner.limit.value, nowMs) ? "placed" : "unchecked" };
 }

@@ -11,7 +11,7 @@ import { locateTargets } from "../../placement/targets/locate.js";
 import { lookUpInstances, type Registries } from "../../placement/targets/look-up.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
 import type { HostRound } from "../hosts/host-keeper.js";
-import { HeldRanks, type RankRound } from "./held-ranks.js";
+import { DampedRanks, type RankRound } from "./damped-ranks.js";
 import { lend } from "./loans/lenders.js";
 import type { Loan } from "./loans/loans.js";
 import { isForOneHost, secondHostProblems } from "./primary-guard.js";
@@ -42,7 +42,7 @@ export interface RoundView {
 }
 
 export class PolicyRanks {
-  readonly held: HeldRanks;
+  readonly damped: DampedRanks;
   #isTargetMissing = false;
   /** What the last round with a target saw, besides its moves. */
   #seen: Pick<TargetState, "targets" | "isNear" | "dnsName"> = {};
@@ -55,11 +55,11 @@ export class PolicyRanks {
     private readonly registries: Registries,
     private readonly moves: TargetMoves,
   ) {
-    this.held = new HeldRanks(policy);
+    this.damped = new DampedRanks(policy);
   }
 
   get scope(): RankScope {
-    const { isByDatacenter, isAcrossPools } = this.held;
+    const { isByDatacenter, isAcrossPools } = this.damped;
     return { isByDatacenter, isAcrossPools, outsiders: this.#outsiders };
   }
 
@@ -76,26 +76,26 @@ export class PolicyRanks {
   rankForMoves(client: RankedClient): Rank | undefined {
     if (client.loanEndsAtMs !== undefined) return RANK.noData;
     const rank = this.#confirmedRank(client);
-    return rank && (Math.min(rank, this.held.rankWithoutBorrowers(client.id) ?? rank) as Rank);
+    return rank && (Math.min(rank, this.damped.rankWithoutBorrowers(client.id) ?? rank) as Rank);
   }
 
   /** Returns the client's side if a move may rely on it, which excludes a borrowed or a frozen one. */
   sideForMoves(client: RankedClient): Side | undefined {
-    return this.#isTargetMissing || client.loanEndsAtMs !== undefined ? undefined : this.held.confirmedSide(client);
+    return this.#isTargetMissing || client.loanEndsAtMs !== undefined ? undefined : this.damped.confirmedSide(client);
   }
 
   /** Without the target, no healthy client counts as worse. */
   #confirmedRank(client: RankedClient): Rank | undefined {
     const rank = client.ranks.get(this.policy);
     if (this.#isTargetMissing && rank !== RANK.best && rank !== RANK.poor) return undefined;
-    if (this.held.confirms(client)) return rank;
+    if (this.damped.confirms(client)) return rank;
     // Two zones that are about equally far take turns at rank 3. That must not restart the wait of an allocation in them.
-    return this.held.confirmsLowRank(client) ? RANK.next : undefined;
+    return this.damped.confirmsLowRank(client) ? RANK.next : undefined;
   }
 
   /** Rejects with WasmPolicyError. */
   async update(policies: Policies & { spawn: Evaluator }, view: RoundView, signal: AbortSignal): Promise<RankStatus> {
-    const { policy, held } = this;
+    const { policy, damped } = this;
     const { atMs, nowMs, nodes, warned, failing, sites } = view;
     const { clients, outsiders, among, noMatch } = selectClients(amongOf(policies.spawn.policy), view);
     this.#outsiders = outsiders;
@@ -117,7 +117,7 @@ export class PolicyRanks {
     this.#isTargetMissing = missing.length > 0 || secondHosts.length > 0;
     if (this.#isTargetMissing) {
       // The ranks are frozen. Without the target, the policy's other terms would decide, and could lead jobs away from it.
-      held.keep(round, warned);
+      damped.keep(round, warned);
       if (secondHosts.length > 0)
         return { ...status, hasSecondPrimary: true, problem: secondHosts.join(" "), warnings: [] };
       if (targets.filter(({ isBeingLocated }) => isBeingLocated).length === missing.length)
@@ -135,9 +135,9 @@ export class PolicyRanks {
     const isFailover = this.moves.observe(instances, atMs, nowMs);
     const dnsName = dnsNameOf(instances);
     this.#seen = { targets, isNear: hasTarget(policies.spawn.policy), ...(dnsName && { dnsName }) };
-    held.update(round, standingsOf(decision, warned), isFailover);
+    damped.update(round, standingsOf(decision, warned), isFailover);
     const ofTargets = targets.flatMap((target) => target.warnings);
-    const warnings = noMatch ? [noMatch] : [...ofTargets, ...held.warnings(clients)];
+    const warnings = noMatch ? [noMatch] : [...ofTargets, ...damped.warnings(clients)];
     const pendingClients = this.#countPending(hash, view.clients);
     return { ...status, pendingClients, warnings, ...(among && { hasMatch: noMatch === undefined }) };
   }
@@ -166,7 +166,7 @@ export class PolicyRanks {
   #countPending(version: string, clients: readonly RankedClient[]): number {
     const before = this.#pending?.version === version ? this.#pending.ids : undefined;
     const pending = clients.filter(
-      (one) => one.isSchedulable && before?.has(one.id) !== false && !this.held.confirms(one),
+      (one) => one.isSchedulable && before?.has(one.id) !== false && !this.damped.confirms(one),
     );
     this.#pending = { version, ids: new Set(pending.map(({ id }) => id)) };
     return pending.length;

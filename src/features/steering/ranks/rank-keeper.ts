@@ -27,7 +27,7 @@ import { LOAN_KEY, loanMark } from "./loans/mark.js";
 import { MissingPolicyError, type NamedPolicies } from "./policies/named-policies.js";
 import { PolicyRanks, type RoundView } from "./policy-ranks.js";
 import { isGood, type RankedClient, rankKey, type RankScope, sideKey, WITHIN_EACH_POOL } from "./rank.js";
-import { statusWithHolds } from "./rank-holds.js";
+import { statusWithHolds } from "./held-client-status.js";
 import type { RankStatus } from "./rank-status.js";
 import { expandNames, isPattern, matchesPattern } from "./policies/ranked-names.js";
 import { sitesOf } from "./standings.js";
@@ -128,8 +128,8 @@ export class RankKeeper {
     const heldClients = heldIds(this.#holds);
     const asIfWritten = (client: RankedClient): RankedClient => ({
       ...client,
-      ranks: byPolicy(({ held }) => held.rankOf(client.id)),
-      sides: byPolicy(({ held }) => held.sideOf(client.id)),
+      ranks: byPolicy(({ damped }) => damped.rankOf(client.id)),
+      sides: byPolicy(({ damped }) => damped.sideOf(client.id)),
       loanEndsAtMs: this.#view?.loans.get(client.id)?.endsAtMs,
     });
     return this.#view?.clients.map((client) => {
@@ -333,10 +333,10 @@ export class RankKeeper {
     for (const policy of client.sides?.keys() ?? [])
       if (retired.includes(policy) || !(client.ranks.has(policy) || this.#ranks.has(policy)))
         meta[sideKey(policy)] = null;
-    for (const [policy, { held }] of this.#ranks) {
-      const rank = held.rankOf(client.id);
+    for (const [policy, { damped }] of this.#ranks) {
+      const rank = damped.rankOf(client.id);
       if (rank !== client.ranks.get(policy)) meta[rankKey(policy)] = String(rank);
-      const side = held.sideOf(client.id);
+      const side = damped.sideOf(client.id);
       if (side !== client.sides?.get(policy)) meta[sideKey(policy)] = side ?? null;
     }
     // The loan's mark is added and removed in the same write as the ranks that it describes.

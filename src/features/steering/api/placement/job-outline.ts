@@ -3,9 +3,9 @@ import { type NodeRequirement, requirementsByGroup } from "../../../../agents/no
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
-import { policiesOf, reasonNotToFollow, reasonNotToRebalance, rebalanceModeOf } from "../../follow/follow-rules.js";
-import { ownRulesOf } from "../../follow/own-rules.js";
-import { hasSideSpread, renderedBlocksOf } from "../../follow/sides.js";
+import { policiesOf, reasonNotToFollow, reasonNotToRebalance, rebalanceModeOf } from "../../planner/follow-rules.js";
+import { ownRulesOf } from "../../planner/own-rules.js";
+import { hasSideSpread, renderedBlocksOf } from "../../planner/sides.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
 import { policyOfAttribute, SIDE_KEY_PREFIX } from "../../ranks/rank.js";
 

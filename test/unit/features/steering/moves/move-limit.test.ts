@@ -43,7 +43,7 @@ describe("MoveLimit", () => {
   });
 });
 
-describe("RankFollower with many jobs", () => {
+describe("MovePlanner with many jobs", () => {
   /** Each job has one allocation to move. No replacement gets healthy until the test says so. */
   async function failedOver(jobs: number) {
     const model = new EligibilityModel(3);

@@ -1,7 +1,7 @@
 import { failoverLines, readFailovers } from "../../../../../src/features/placement/targets/stored-failovers.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
-import { FollowingJobs } from "../../../../../src/features/steering/follow/following-jobs.js";
+import { MovableJobs } from "../../../../../src/features/steering/planner/movable-jobs.js";
 import { MoveLimit } from "../../../../../src/features/steering/moves/move-limit.js";
 import type { Stay } from "../../../../../src/features/steering/moves/stay.js";
 import type { StayReason } from "../../../../../src/features/steering/moves/stay-reason.js";
@@ -108,7 +108,7 @@ describe("Failovers with given stays", () => {
     const group = { Affinities: rankAffinities("near"), ...more };
     for (const [id, count] of Object.entries(jobs))
       model.addJobOnNodes(id, [1, 2, 3].slice(0, count), { followsRanks: true, group });
-    const following = new FollowingJobs({ nomad: model.nomad(), clock });
+    const following = new MovableJobs({ nomad: model.nomad(), clock });
     await following.list(signal);
     clock.ms += 1_000;
     const lastMove = { selector: SELECTOR, atMs: clock.nowMs() };
@@ -117,7 +117,7 @@ describe("Failovers with given stays", () => {
     const failovers = new Failovers({
       consul,
       clock,
-      follower: {
+      planner: {
         jobs: following,
         stays: () => (clock.nowMs() === lastMove.atMs && world.firstStays) || stays,
         limit: new MoveLimit(),

@@ -6,12 +6,12 @@ import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../moves/job-turns.js";
 
-export interface FollowingJobsDeps {
+export interface MovableJobsDeps {
   nomad: Pick<NomadSteering, "followingJobs" | "job">;
   clock: Pick<Clock, "monoMs">;
 }
 
-export class FollowingJobs {
+export class MovableJobs {
   /** The jobs of the last list. */
   names: readonly JobName[] = [];
   /** The number of those that are not in a dry run. */
@@ -21,7 +21,7 @@ export class FollowingJobs {
   #listedAtMs = -Infinity;
   readonly #jobs = new Map<string, MovableJob>();
 
-  constructor(private readonly deps: FollowingJobsDeps) {}
+  constructor(private readonly deps: MovableJobsDeps) {}
 
   async list(signal: AbortSignal): Promise<readonly JobName[]> {
     const { nomad, clock } = this.deps;

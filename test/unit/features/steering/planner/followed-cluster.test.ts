@@ -32,7 +32,7 @@ function clusterWithRanks(ranks: Rank[]) {
   return { model, addOnNodes, passMinutes };
 }
 
-describe("RankFollower with several jobs", () => {
+describe("MovePlanner with several jobs", () => {
   test("lets five jobs recover side by side, each with one allocation, also under a new leader", async () => {
     const { model, addOnNodes, passMinutes } = clusterWithRanks([1, 1, 3]);
     for (const name of "abcdefg") addOnNodes(name, [3, 3, 3]);
@@ -72,7 +72,7 @@ describe("RankFollower with several jobs", () => {
   });
 });
 
-describe("RankFollower after a failover", () => {
+describe("MovePlanner after a failover", () => {
   test("waits one minute with two allocations or more, and five with a single one", async () => {
     const { model, addOnNodes, passMinutes } = clusterWithRanks([1, 1, 3]);
     model.target = FAILED_OVER;
@@ -125,7 +125,7 @@ describe("RankFollower after a failover", () => {
   });
 });
 
-describe("RankFollower after a failed replacement", () => {
+describe("MovePlanner after a failed replacement", () => {
   const FAILED = { isLive: false, fields: { DesiredStatus: "run", ClientStatus: "failed" } };
   const CRASHING = { fields: { TaskStates: { main: { State: "pending", Restarts: 1 } } } };
 
@@ -216,7 +216,7 @@ describe("RankFollower after a failed replacement", () => {
   });
 });
 
-describe("RankFollower while the database flaps", () => {
+describe("MovePlanner while the database flaps", () => {
   test.each([
     { title: "only leaves a faulty node", followAfterMs: undefined, stops: ["stop api-2"], codes: ["target-flapping"] },
     { title: "obeys an explicit wait", followAfterMs: 120_000, stops: ["stop api-2", "stop api-1"], codes: [] },
@@ -232,7 +232,7 @@ describe("RankFollower while the database flaps", () => {
   });
 });
 
-describe("RankFollower near a DNS name", () => {
+describe("MovePlanner near a DNS name", () => {
   test.each([
     { title: "30 s by default", onNodes: [3, 3, 3], followAfterMs: undefined, seconds: 30 },
     { title: "all of an explicit wait", onNodes: [3, 3, 3], followAfterMs: 60_000, seconds: 60 },
@@ -262,7 +262,7 @@ describe("RankFollower near a DNS name", () => {
   });
 });
 
-describe("RankFollower with small groups", () => {
+describe("MovePlanner with small groups", () => {
   test.each<{ title: string; ranks: Rank[]; onNodes: number[]; group: object; stops: number; codes: string[] }>([
     {
       title: "a group of two with the key",
@@ -372,7 +372,7 @@ describe("RankFollower with small groups", () => {
   });
 });
 
-describe("RankFollower after three misses of a group of three", () => {
+describe("MovePlanner after three misses of a group of three", () => {
   test.each<{ title: string; ranks: Rank[]; stops: number }>([
     { title: "tries again when a third best node comes, but only the first time", ranks: [1, 1, 3, 3, 5], stops: 6 },
     { title: "does not try again for a fourth best node", ranks: [1, 1, 3, 1, 5], stops: 3 },
@@ -389,7 +389,7 @@ describe("RankFollower after three misses of a group of three", () => {
   });
 });
 
-describe("RankFollower on 300 nodes", () => {
+describe("MovePlanner on 300 nodes", () => {
   test.each([
     { best: 3, others: 200, stops: 0 },
     { best: 4, others: 200, stops: 1 },
@@ -407,7 +407,7 @@ describe("RankFollower on 300 nodes", () => {
   });
 });
 
-describe("RankFollower on 500 nodes, with the model of Nomad's scheduler", () => {
+describe("MovePlanner on 500 nodes, with the model of Nomad's scheduler", () => {
   test.each([
     { roomy: 1, minGains: 0 },
     { roomy: 12, minGains: 20 },

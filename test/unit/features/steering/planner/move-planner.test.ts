@@ -60,7 +60,7 @@ function following({ ranks, onNodes, group = {} }: { ranks: Rank[]; onNodes: num
   return { model, job, passMinutes, redeploy };
 }
 
-describe("RankFollower", () => {
+describe("MovePlanner", () => {
   test("moves the worst allocation after five minutes, and the next one only when the replacement is healthy", async () => {
     const { model, passMinutes } = following({ ranks: [1, 1, 3, 4], onNodes: [2, 3, 4] });
     await model.passSeconds(290);

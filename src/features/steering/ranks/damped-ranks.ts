@@ -9,7 +9,7 @@ import type { Standing, Standings } from "./standings.js";
 const HOLD_DOWN_MS = 60_000;
 const NO_DATA: Standing = { state: "noData", scorePpm: 0 };
 
-interface HeldRank {
+interface DampedRank {
   rank: Rank;
   /** Every update since this monotonic time has computed another rank. */
   wrongSinceMs?: number;
@@ -34,8 +34,8 @@ export interface RankRound {
   lend: (standingOf: (client: RankedClient) => Standing) => ReadonlyMap<string, Borrowed>;
 }
 
-export class HeldRanks {
-  #byClient = new Map<string, HeldRank>();
+export class DampedRanks {
+  #byClient = new Map<string, DampedRank>();
   /** A side can change while its rank stays, so it has a hold-down of its own. */
   #sides = new Map<string, HeldSide>();
   #borrowed: ReadonlyMap<string, Borrowed> = new Map();
@@ -96,7 +96,7 @@ export class HeldRanks {
       const rank = this.#lastRank(client, borrowed.has(id));
       return { id, isSchedulable, rank, ...(judged ? ownStanding(judged) : NO_DATA) };
     };
-    const updated = new Map<string, HeldRank>();
+    const updated = new Map<string, DampedRank>();
     for (const scope of this.#groupByScope(clients)) {
       const contenders = scope.map(contenderOf);
       const computed = rankByBands(contenders, tolerancePpm);
@@ -115,7 +115,7 @@ export class HeldRanks {
       }
     }
     const heldSideOf = (client: RankedClient): HeldSide => {
-      const { rank, next = rank } = updated.get(client.id) as HeldRank;
+      const { rank, next = rank } = updated.get(client.id) as DampedRank;
       if (farNodes === undefined || !isGood(rank)) return { side: undefined };
       const { lender = client, side: lent } = borrowed.get(client.id) ?? {};
       const side = lent ?? (farNodes.has(lender.node ?? "") ? "far" : "near");
@@ -137,7 +137,7 @@ export class HeldRanks {
       return failing.has(client.id) && isGood(last) ? RANK.noData : last;
     };
     const borrowed = lend((client) => standingOfRank(frozenRank(client), isHealthy(client)));
-    const heldOf = (client: RankedClient): HeldRank => {
+    const heldOf = (client: RankedClient): DampedRank => {
       const { id, node = "" } = client;
       const loan = borrowed.get(id);
       if (loan) return this.#hold(id, this.#lastRank(client, true), loan.rank ?? frozenRank(loan.lender), monoMs);
@@ -203,7 +203,7 @@ export class HeldRanks {
     return wasBorrowed && !(mayKeepBorrowed && isGood(shown ?? RANK.best)) ? undefined : (this.rankOf(id) ?? shown);
   }
 
-  #hold(id: string, rank: Rank | undefined, next: Rank, monoMs: number): HeldRank {
+  #hold(id: string, rank: Rank | undefined, next: Rank, monoMs: number): DampedRank {
     const wrongSinceMs = this.#byClient.get(id)?.wrongSinceMs ?? monoMs;
     const isHeld = isRanked(rank) && rank !== next && monoMs - wrongSinceMs < HOLD_DOWN_MS;
     return isHeld ? { rank, wrongSinceMs, next } : { rank: next };

@@ -17,7 +17,7 @@ function followingOnNodes(onNodes: number[]) {
   return { model, job, fields, listed, readJob };
 }
 
-describe("FollowingJobs", () => {
+describe("MovableJobs", () => {
   test("reads a job again only after the list has shown a change", async () => {
     const { model, fields, listed, readJob } = followingOnNodes([1, 2, 2]);
     await model.passSeconds(120);

@@ -7,7 +7,7 @@ import type { RankStatus } from "./rank-status.js";
 /** A held client does not count as pending, because it can wait for days. Only a policy without any current rank fails. */
 export function statusWithHolds(
   status: RankStatus,
-  ranks: Pick<PolicyRanks, "held" | "scope"> | undefined,
+  ranks: Pick<PolicyRanks, "damped" | "scope"> | undefined,
   clients: readonly RankedClient[],
   holds: readonly Hold[],
 ): RankStatus {
@@ -18,8 +18,8 @@ export function statusWithHolds(
   const held = heldIds(holds);
   const working = clients.filter(({ isSchedulable }) => isSchedulable);
   const matching = working.filter(({ id }) => !ranks.scope.outsiders.has(id));
-  if (matching.length > 0 && matching.every((client) => held.has(client.id) && !ranks.held.confirms(client)))
+  if (matching.length > 0 && matching.every((client) => held.has(client.id) && !ranks.damped.confirms(client)))
     return { ...status, isHeld: true, problem: text };
-  const pending = working.filter((client) => !held.has(client.id) && !ranks.held.confirms(client));
+  const pending = working.filter((client) => !held.has(client.id) && !ranks.damped.confirms(client));
   return { ...warned, pendingClients: Math.min(status.pendingClients, pending.length) };
 }

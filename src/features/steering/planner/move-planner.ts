@@ -37,7 +37,7 @@ import {
   reachableClients,
 } from "./follow-rules.js";
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
-import { FollowingJobs } from "./following-jobs.js";
+import { MovableJobs } from "./movable-jobs.js";
 import { JobClients } from "./job-clients.js";
 import { reasonToRest, reviewRebalancing, withMove } from "./rebalance/misses.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
@@ -58,7 +58,7 @@ import {
 } from "./timing-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
-export interface RankFollowerDeps
+export interface MovePlannerDeps
   extends WaitsDeps, Omit<RebalancerDeps, "clock">, Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
@@ -102,7 +102,7 @@ const MAX_ATTEMPTS = 500;
 const MAX_REBALANCED_GROUPS = 300;
 const MAX_STAYS = 200;
 
-export class RankFollower implements MoveSearch {
+export class MovePlanner implements MoveSearch {
   readonly limit = new MoveLimit();
   readonly #turns: JobTurns;
   readonly #waits: Waits;
@@ -110,14 +110,14 @@ export class RankFollower implements MoveSearch {
   readonly #rebalancer: Rebalancer;
   readonly #room: Room;
   readonly #jobClients = new JobClients();
-  readonly #jobs: FollowingJobs;
+  readonly #jobs: MovableJobs;
 
-  constructor(private readonly deps: RankFollowerDeps) {
+  constructor(private readonly deps: MovePlannerDeps) {
     this.#turns = new JobTurns({
       clock: deps.clock,
       onRefusal: (name, error) => this.#noteFailure(name, failedCall(name, error)),
     });
-    this.#jobs = new FollowingJobs(deps);
+    this.#jobs = new MovableJobs(deps);
     this.#waits = new Waits({ targetOf: (policy) => this.#targetOf(policy), clock: deps.clock });
     this.#health = new ClientHealth(deps.clock);
     this.#rebalancer = new Rebalancer(deps, this.#health, this.#waits);
@@ -142,7 +142,7 @@ export class RankFollower implements MoveSearch {
   }
 
   /** The jobs that had opted in at the last search. */
-  get jobs(): Pick<FollowingJobs, "names" | "get"> {
+  get jobs(): Pick<MovableJobs, "names" | "get"> {
     return this.#jobs;
   }
 
