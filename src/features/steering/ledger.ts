@@ -159,6 +159,14 @@ const rebalancingFields = {
   lastMove: optional(object({ allocationId: text, clientId: text, goal, atMs: count, hasGained: flag })),
 };
 
+/** How a move in the history has fared. */
+const OUTCOMES = [
+  "moving", // The replacement is not healthy yet.
+  "done", // The replacement is healthy, and is where the goal wanted it.
+  "missed", // The replacement is healthy, but Nomad placed it where it does not serve the goal.
+  "failed", // The replacement crashed, or was not healthy in time.
+] as const;
+
 /** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
 export type LedgerAction = RecordOf<typeof actionFields>;
 const actionFields = {
@@ -171,6 +179,14 @@ const actionFields = {
   isDryRun: flag,
   /** The allocation that was moved. */
   allocationId: optional(text),
+  /** Only moves have the remaining fields, and a leader of release 0.14 drops them. An evacuation has no goal. */
+  namespace: optional(text),
+  jobId: optional(text),
+  group: optional(text),
+  goal,
+  /** The node of the replacement. */
+  destination: optional(text),
+  outcome: lenient(stringEnum(OUTCOMES)),
 };
 
 /** The first move that a group in a dry run would have made after a change of the ranks (planner/dry-run.ts). */
