@@ -16,7 +16,7 @@ const testsWith = (directory, pattern) =>
 const SAMPLED_TESTS = testsWith("test/unit", /\/sampling\.js/);
 
 /** The files whose cluster HYPERCORE_TEST_SECURED changes. The others, such as those of the install, choose their own. */
-const SECURABLE_TESTS = ["test/integration", "test/e2e"].flatMap((directory) =>
+const SECURABLE_TESTS = ["test/integration", "test/e2e", "test/long/complete-parts"].flatMap((directory) =>
   testsWith(directory, /startTestCluster|\.startCluster\(|\/workload-cluster\.js/),
 );
 
@@ -67,6 +67,17 @@ export const LONG_SUITES = [
     gate: true,
     isBusy: true,
     tests: long("controller-runs"),
+  },
+  {
+    name: "complete-parts",
+    purpose:
+      "Tests what spawn, run records, the federation and the bandwidth test do on real clocks: failovers, a partition, " +
+      "dozens of workloads at once, logs, and the speed of rate-limited links.",
+    needs: ["root"],
+    minutes: 20,
+    gate: true,
+    alone: true,
+    tests: ["test/long/complete-parts"],
   },
   {
     name: "states",
@@ -158,6 +169,7 @@ export const LONG_SUITES = [
       "update.",
     needs: ["root", "micromamba"],
     minutes: 15,
+    gate: true,
     tests: long("rank-writes"),
   },
   {

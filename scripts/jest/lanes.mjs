@@ -50,11 +50,9 @@ const WAITING_TESTS = [
   "integration/forged-records",
   "integration/lab-addresses",
   "integration/lab-changes",
-  "integration/failover",
   "integration/verdict",
   "integration/node-metadata",
   "integration/secured-consul",
-  "integration/beacon-network",
   "integration/fault-servers",
   "integration/contradictions",
   "integration/stolen-token",
@@ -80,8 +78,6 @@ const LONG_BUSY_TESTS = [
   "e2e/page-states",
   "integration/lab-placement",
   "integration/spawn",
-  "integration/workload-logs",
-  "integration/workload-proofs",
   "e2e/plugin-host",
   "e2e/dev",
   "e2e/kept-policies",
@@ -100,8 +96,6 @@ const LONG_BUSY_TESTS = [
  * fail if larger clusters compete for it.
  */
 const TIMING_TESTS = [
-  "integration/partition-of-workloads",
-  "integration/measured-bandwidth",
   "integration/measuring",
   "e2e/probe-in-cluster",
   "integration/local-cluster",
@@ -109,13 +103,7 @@ const TIMING_TESTS = [
   "integration/prober",
   "integration/stamp-peer",
   "integration/probe-relay",
-  "integration/limited-link",
 ].map(pathOf);
-/**
- * These tests start dozens of workloads at once. That stalls the sidecars of any other cluster, and another cluster's
- * load makes the placements uneven.
- */
-const LONE_TESTS = ["integration/distribution"].map(pathOf);
 
 /**
  * Each lane takes its next file from the first of its kinds that has one left. Two busy clusters leave enough CPU time
@@ -131,14 +119,14 @@ export const isMainScenario = (file) => MAIN_SCENARIOS.includes(file);
 export const isSlow = (file) => SLOW_TESTS.includes(file);
 export const isUnit = (file) => file.startsWith(join(root, "test/unit/"));
 const isTiming = (file) => TIMING_TESTS.includes(file);
-const isLone = (file) => LONE_TESTS.includes(file) || file.startsWith(join(root, "test/long/"));
+const isLong = (file) => file.startsWith(join(root, "test/long/"));
 
 /** Returns the stages, which run one after the other. */
 export function stagesOnAgents(files) {
   return [
-    { name: "tests on agents", files: files.filter((file) => !isTiming(file) && !isLone(file)), parallel: "lanes" },
+    { name: "tests on agents", files: files.filter((file) => !isTiming(file) && !isLong(file)), parallel: "lanes" },
     { name: "tests of timing", files: files.filter(isTiming), parallel: "lanes" },
-    { name: "tests that run alone", files: files.filter(isLone), parallel: "none" },
+    { name: "long tests", files: files.filter(isLong), parallel: "none" },
   ].filter((stage) => stage.files.length > 0);
 }
 

@@ -7,17 +7,17 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { allowListDocument, ALLOW_LIST } from "../../src/beacon/trust/allow-list.js";
-import { BEACON, verifyStatement, signRecord } from "../../src/beacon/records/envelope.js";
-import { type LocalCluster, startLocalCluster } from "../../src/dev/local-cluster.js";
-import type { RunFolder } from "../../src/dev/run-folder.js";
-import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
-import { verifyDecision } from "../../src/policy/decision/decision-document.js";
-import { callSidecar, listNodes } from "../../src/api/client/client.js";
-import { BeaconNetworkDefinition } from "../../src/api/messages/service-definition.js";
-import { readIdentity } from "../../src/sidecar/disk/identity.js";
-import { runCli, startCli } from "../harness/built-cli.js";
-import { type Certificate, TestCa } from "../harness/certificates.js";
+import { allowListDocument, ALLOW_LIST } from "../../../src/beacon/trust/allow-list.js";
+import { BEACON, verifyStatement, signRecord } from "../../../src/beacon/records/envelope.js";
+import { type LocalCluster, startLocalCluster } from "../../../src/dev/local-cluster.js";
+import type { RunFolder } from "../../../src/dev/run-folder.js";
+import type { SidecarProcess } from "../../../src/dev/agents/sidecar-process.js";
+import { verifyDecision } from "../../../src/policy/decision/decision-document.js";
+import { callSidecar, listNodes } from "../../../src/api/client/client.js";
+import { BeaconNetworkDefinition } from "../../../src/api/messages/service-definition.js";
+import { readIdentity } from "../../../src/sidecar/disk/identity.js";
+import { runCli, startCli } from "../../harness/built-cli.js";
+import { type Certificate, TestCa } from "../../harness/certificates.js";
 import {
   eventually,
   policyOf,
@@ -27,12 +27,12 @@ import {
   TEST_FIRST_SHIFT,
   TEST_FOLDER_PREFIX,
   testRunFolder,
-} from "../harness/cluster.js";
-import { securedBy } from "../harness/consul-security.js";
-import { missing, testUnless } from "../harness/needs.js";
-import { listed, metric, sidecarOf } from "../harness/observe.js";
-import { identity } from "../harness/records.js";
-import { freePort } from "../harness/free-port.js";
+} from "../../harness/cluster.js";
+import { securedBy } from "../../harness/consul-security.js";
+import { missing, testUnless } from "../../harness/needs.js";
+import { listed, metric, sidecarOf } from "../../harness/observe.js";
+import { identity } from "../../harness/records.js";
+import { freePort } from "../../harness/free-port.js";
 
 const OPERATOR = identity(77);
 const WAIT = { timeoutMs: 90_000 };

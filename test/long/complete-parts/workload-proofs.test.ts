@@ -6,17 +6,17 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import { verifyRecord, verifyStatement, STATE } from "../../src/beacon/records/envelope.js";
-import { PROOF } from "../../src/beacon/proofs/proof-record.js";
-import { type ProofFile, serializeProofFile } from "../../src/beacon/proofs/proof-file.js";
-import { projectRoot } from "../../src/runtime/project-root.js";
-import { cluster as wire } from "../../src/proto/messages.js";
-import { callSidecar } from "../../src/api/client/client.js";
-import { EventsDefinition } from "../../src/api/messages/service-definition.js";
-import { plainEnvironment, runCli } from "../harness/built-cli.js";
-import { eventually } from "../harness/cluster.js";
-import { listedNode, sidecarOf } from "../harness/observe.js";
-import { nomadJob } from "../harness/nomad-job.js";
+import { verifyRecord, verifyStatement, STATE } from "../../../src/beacon/records/envelope.js";
+import { PROOF } from "../../../src/beacon/proofs/proof-record.js";
+import { type ProofFile, serializeProofFile } from "../../../src/beacon/proofs/proof-file.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
+import { cluster as wire } from "../../../src/proto/messages.js";
+import { callSidecar } from "../../../src/api/client/client.js";
+import { EventsDefinition } from "../../../src/api/messages/service-definition.js";
+import { plainEnvironment, runCli } from "../../harness/built-cli.js";
+import { eventually } from "../../harness/cluster.js";
+import { listedNode, sidecarOf } from "../../harness/observe.js";
+import { nomadJob } from "../../harness/nomad-job.js";
 import {
   cli,
   client,
@@ -27,7 +27,7 @@ import {
   spawn,
   TEST_TIMEOUT_MS,
   useWorkloadCluster,
-} from "../harness/workload-cluster.js";
+} from "../../harness/workload-cluster.js";
 
 useWorkloadCluster();
 

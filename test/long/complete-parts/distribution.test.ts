@@ -4,10 +4,10 @@ import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/features/pinned-workloads/api/workload-client.js";
-import type { LocalCluster } from "../../src/dev/local-cluster.js";
-import { jobIdOf } from "../../src/features/pinned-workloads/job/job.js";
-import { eventually, startTestCluster, stopTestCluster } from "../harness/cluster.js";
+} from "../../../src/features/pinned-workloads/api/workload-client.js";
+import type { LocalCluster } from "../../../src/dev/local-cluster.js";
+import { jobIdOf } from "../../../src/features/pinned-workloads/job/job.js";
+import { eventually, startTestCluster, stopTestCluster } from "../../harness/cluster.js";
 
 /** A test takes 30 s on an idle machine. Nomad starts two processes of its own for each workload. */
 const TEST_TIMEOUT_MS = 400_000;

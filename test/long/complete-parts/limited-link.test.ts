@@ -2,10 +2,10 @@
  * Tests the bandwidth test on rate-limited links in network namespaces. bench/bandwidth.ts has more conditions and more
  * rounds.
  */
-import { testRunFolder } from "../harness/cluster.js";
-import { ipKbit, type Limit, LimitedLink } from "../harness/limited-link.js";
-import { missing, testUnless } from "../harness/needs.js";
-import { whyNoNamespaces } from "../harness/netns.js";
+import { testRunFolder } from "../../harness/cluster.js";
+import { ipKbit, type Limit, LimitedLink } from "../../harness/limited-link.js";
+import { missing, testUnless } from "../../harness/needs.js";
+import { whyNoNamespaces } from "../../harness/netns.js";
 
 let link: LimitedLink;
 const test = testUnless(missing("cc", "/usr/include/stdio.h", "sysctl") ?? (await whyNoNamespaces("tc")));

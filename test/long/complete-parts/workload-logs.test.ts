@@ -9,19 +9,19 @@ import {
   parseSignedDocument,
   stateKey,
   attachWorkloadBatchesFromKv,
-} from "../../src/beacon/records/consul-documents.js";
-import { verifyRecord, STATE } from "../../src/beacon/records/envelope.js";
-import { projectRoot } from "../../src/runtime/project-root.js";
-import { type LogChunk } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { buildJob } from "../../src/features/pinned-workloads/job/job.js";
-import { type JsonObject, loadTemplates } from "../../src/features/pinned-workloads/job/job-template.js";
-import { parseImageReference } from "../../src/features/pinned-workloads/job/reference.js";
-import { parseSpawnRequest } from "../../src/features/pinned-workloads/spawn-order.js";
-import { runCli } from "../harness/built-cli.js";
-import { eventually } from "../harness/cluster.js";
-import { listedNode, metric, sidecarOf } from "../harness/observe.js";
-import { putByHand } from "../harness/tampering.js";
-import { nomadJob } from "../harness/nomad-job.js";
+} from "../../../src/beacon/records/consul-documents.js";
+import { verifyRecord, STATE } from "../../../src/beacon/records/envelope.js";
+import { projectRoot } from "../../../src/runtime/project-root.js";
+import { type LogChunk } from "../../../src/features/pinned-workloads/api/workload-client.js";
+import { buildJob } from "../../../src/features/pinned-workloads/job/job.js";
+import { type JsonObject, loadTemplates } from "../../../src/features/pinned-workloads/job/job-template.js";
+import { parseImageReference } from "../../../src/features/pinned-workloads/job/reference.js";
+import { parseSpawnRequest } from "../../../src/features/pinned-workloads/spawn-order.js";
+import { runCli } from "../../harness/built-cli.js";
+import { eventually } from "../../harness/cluster.js";
+import { listedNode, metric, sidecarOf } from "../../harness/observe.js";
+import { putByHand } from "../../harness/tampering.js";
+import { nomadJob } from "../../harness/nomad-job.js";
 import {
   allocations,
   cli,
@@ -36,7 +36,7 @@ import {
   spawn,
   TEST_TIMEOUT_MS,
   useWorkloadCluster,
-} from "../harness/workload-cluster.js";
+} from "../../harness/workload-cluster.js";
 
 useWorkloadCluster();
 

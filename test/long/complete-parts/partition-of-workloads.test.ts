@@ -7,16 +7,16 @@
  */
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { listNodes } from "../../src/api/client/client.js";
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { runCli } from "../harness/built-cli.js";
-import { eventually } from "../harness/cluster.js";
-import { missing, testUnless } from "../harness/needs.js";
-import { whyNoNamespaces } from "../harness/netns.js";
-import { listed, listedNode, metric, sidecarOf } from "../harness/observe.js";
-import { Lab } from "../harness/lab.js";
-import { placementLeader } from "../harness/readers.js";
+import { listNodes } from "../../../src/api/client/client.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import { WorkloadClient } from "../../../src/features/pinned-workloads/api/workload-client.js";
+import { runCli } from "../../harness/built-cli.js";
+import { eventually } from "../../harness/cluster.js";
+import { missing, testUnless } from "../../harness/needs.js";
+import { whyNoNamespaces } from "../../harness/netns.js";
+import { listed, listedNode, metric, sidecarOf } from "../../harness/observe.js";
+import { Lab } from "../../harness/lab.js";
+import { placementLeader } from "../../harness/readers.js";
 
 const TEST_TIMEOUT_MS = 300_000;
 /** node-3 is the cheapest and node-2 the next. node-1 runs the servers and does not place. */

@@ -1,13 +1,13 @@
 /** Tests bandwidth tests between three sidecars behind rate-limited links, with production timings. */
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { eventually } from "../harness/cluster.js";
-import { ipKbit } from "../harness/limited-link.js";
-import { testUnless } from "../harness/needs.js";
-import { whyNoNamespaces } from "../harness/netns.js";
-import { metric, sidecarOf } from "../harness/observe.js";
-import { listCluster } from "../../src/api/client/client.js";
-import { linksOf } from "../../src/beacon/quality/links.js";
-import { Lab } from "../harness/lab.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import { eventually } from "../../harness/cluster.js";
+import { ipKbit } from "../../harness/limited-link.js";
+import { testUnless } from "../../harness/needs.js";
+import { whyNoNamespaces } from "../../harness/netns.js";
+import { metric, sidecarOf } from "../../harness/observe.js";
+import { listCluster } from "../../../src/api/client/client.js";
+import { linksOf } from "../../../src/beacon/quality/links.js";
+import { Lab } from "../../harness/lab.js";
 
 const LIMITS_MBIT = [200, 200, 50];
 let lab: Lab;

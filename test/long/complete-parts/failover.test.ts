@@ -3,19 +3,19 @@
  */
 import { mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { killNode } from "../../src/dev/faults/disturb-node.js";
-import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
-import { listNodes } from "../../src/api/client/client.js";
+import { killNode } from "../../../src/dev/faults/disturb-node.js";
+import type { LocalCluster, LocalNode } from "../../../src/dev/local-cluster.js";
+import { listNodes } from "../../../src/api/client/client.js";
 import {
   type SpawnResponse,
   type SpawnRequest,
   WorkloadClient,
-} from "../../src/features/pinned-workloads/api/workload-client.js";
-import { runCli } from "../harness/built-cli.js";
-import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
-import { listedNode, sidecarOf } from "../harness/observe.js";
-import { placementLeader } from "../harness/readers.js";
-import { tempDir } from "../harness/temp-dir.js";
+} from "../../../src/features/pinned-workloads/api/workload-client.js";
+import { runCli } from "../../harness/built-cli.js";
+import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../../harness/cluster.js";
+import { listedNode, sidecarOf } from "../../harness/observe.js";
+import { placementLeader } from "../../harness/readers.js";
+import { tempDir } from "../../harness/temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
 const TEST_TIMEOUT_MS = 180_000;
