@@ -30,9 +30,9 @@ import { hasSideSpread, renderedBlocksOf } from "../planner/sides.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";
-import { keyWarnings } from "./key-warnings.js";
-import { callerWarning, earlyEndWarnings, uncheckedServices } from "./move-warnings.js";
-import { propertyLimitWarnings } from "./property-limits.js";
+import { keyWarnings } from "./warnings/key-warnings.js";
+import { callerWarning, earlyEndWarnings, uncheckedServices } from "./warnings/move-warnings.js";
+import { propertyLimitWarnings } from "./warnings/property-limits.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 
 export interface RankedJobReaderDeps {

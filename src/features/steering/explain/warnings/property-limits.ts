@@ -1,6 +1,6 @@
 /** Finds the `distinct_property` constraints that keep a task group below its count or its `scaling` maximum. */
-import { filterOf } from "../../../agents/nomad/node-filters.js";
-import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { filterOf } from "../../../../agents/nomad/node-filters.js";
+import type { MovableGroup, MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 
 export interface ClientLookup {
   /** The IDs of the clients that take work, and that the group may use. */

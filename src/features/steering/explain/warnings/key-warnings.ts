@@ -1,6 +1,6 @@
 /** Names the `meta` keys of a job that are misspelt, or that have no effect where they are. It is pure. */
-import { stringMap } from "../../../agents/nomad/decode.js";
-import { BANDWIDTH_META_KEY, POLICY_META_KEY } from "../../../agents/nomad/job-meta.js";
+import { stringMap } from "../../../../agents/nomad/decode.js";
+import { BANDWIDTH_META_KEY, POLICY_META_KEY } from "../../../../agents/nomad/job-meta.js";
 import {
   CROSS_DATACENTERS_META_KEY,
   DRY_RUN,
@@ -10,9 +10,9 @@ import {
   MAY_RESTART_META_KEY,
   MIN_HEALTHY_META_KEY,
   REBALANCE_META_KEY,
-} from "../../../agents/nomad/steering/move-keys.js";
-import * as json from "../../../base/json/json-fields.js";
-import { nearestName } from "../../../base/text/nearest-name.js";
+} from "../../../../agents/nomad/steering/move-keys.js";
+import * as json from "../../../../base/json/json-fields.js";
+import { nearestName } from "../../../../base/text/nearest-name.js";
 
 type Level = "job" | "group" | "task";
 

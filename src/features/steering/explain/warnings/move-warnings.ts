@@ -1,9 +1,9 @@
 /** Says what would go wrong when a task group is moved, and how to prevent it. It is pure. */
-import { type EarlyEnd, earlyEnds, type GroupService } from "../../../agents/nomad/calls/service-uses.js";
-import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import type { Health } from "../health/health.js";
-import { lackOfStandIns, outageOf, primaryRole, type Sibling } from "../moves/caller-rules.js";
-import { stayText } from "../moves/stay-reason.js";
+import { type EarlyEnd, earlyEnds, type GroupService } from "../../../../agents/nomad/calls/service-uses.js";
+import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import type { Health } from "../../health/health.js";
+import { lackOfStandIns, outageOf, primaryRole, type Sibling } from "../../moves/caller-rules.js";
+import { stayText } from "../../moves/stay-reason.js";
 
 /** These warnings do not hold the group back, because the job file does not show whether requests need both tasks. */
 export function earlyEndWarnings(job: MovableJob, name: string): string[] {

@@ -1,6 +1,9 @@
-import { callerWarning, earlyEndWarnings } from "../../../../../src/features/steering/explain/move-warnings.js";
-import { LEVEL } from "../../../../../src/features/steering/health/health.js";
-import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import {
+  callerWarning,
+  earlyEndWarnings,
+} from "../../../../../../src/features/steering/explain/warnings/move-warnings.js";
+import { LEVEL } from "../../../../../../src/features/steering/health/health.js";
+import { EligibilityModel } from "../../../../../harness/eligibility-model.js";
 
 const DELAY = { ShutdownDelay: 10e9 };
 const Checks = [{ Name: "ready" }];

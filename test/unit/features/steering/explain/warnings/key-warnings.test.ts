@@ -1,4 +1,4 @@
-import { keyWarnings } from "../../../../../src/features/steering/explain/key-warnings.js";
+import { keyWarnings } from "../../../../../../src/features/steering/explain/warnings/key-warnings.js";
 
 type Metas = Partial<Record<"job" | "group" | "task", object>>;
 

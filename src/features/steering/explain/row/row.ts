@@ -1,0 +1,130 @@
+/**
+ * Gives a task group its row in the table of jobs, as codes: its places, its balance, its nearness, and what IBRL does
+ * about it. `cluster explain` and the web UI show these rows in the words of words.ts. It does no I/O.
+ */
+import { DRY_RUN, type MoveMode } from "../../../../agents/nomad/steering/move-keys.js";
+import { groupByKey } from "../../../../base/group-by.js";
+import { classOf } from "../../moves/stay-reason.js";
+
+/** The codes are in the JSON of `cluster explain`, so each keeps its name. */
+export type Balance =
+  | "even" // The group has a spread, and meets it.
+  | "uneven" // It does not meet a spread, and a move would help.
+  | "crowded" // One client runs half of it, while an equally good one runs none.
+  | "conflict" // A move toward one of its spreads would go against another.
+  | "restricted" // Its affinities, constraints or ranks are against every move toward its spread.
+  | "missing-label" // Its clients lack the attribute of a spread.
+  | "nowhere-to-spread" // No client that takes work is in the place where a spread wants allocations.
+  | "one-zone" // It has no spread, and runs in one of several zones.
+  | "no-spread"
+  | "incomplete" // Fewer or more allocations run than its count.
+  | "deploying"
+  | "unknown";
+
+/** A zone, a node, or another value of a spread's attribute. */
+export interface Place {
+  name: string;
+  count: number;
+}
+
+export interface Nearness {
+  /** `target` counts the allocations in the zone of the policy's target, and `best` those on its best nodes. */
+  to: "target" | "best";
+  /** Null if it is unknown. */
+  count: number | null;
+  total: number;
+}
+
+export interface Reason {
+  /** A code of moves/stay-reason.ts, or one that words.ts adds. */
+  code: string;
+  /** Sentences with the details and the remedy. */
+  text: string;
+}
+
+export interface MoveState {
+  code: "idle" | "due" | "moving" | "waiting" | "paused" | "dry-run" | "blocked" | "not-selected" | "off" | "unknown";
+  /** Present if the group is due, waiting or blocked. */
+  reason?: Reason;
+  /** The earliest time of a move that is due. A leader of release 0.14 does not store it. */
+  atMs?: number;
+}
+
+export interface GroupRow {
+  /** The places that the group uses or may use, by name. */
+  places: readonly Place[];
+  /** Null for a group of one, and for a job that is not a service. */
+  balance: Balance | null;
+  /** Null without a policy. */
+  nearness: Nearness | null;
+  /** Null if IBRL is not installed, or cannot be reached. */
+  state: MoveState | null;
+}
+
+export interface MoveFacts {
+  /** How the group follows the ranks or is rebalanced. Undefined if it does neither. */
+  mode: MoveMode | undefined;
+  /** True if a key or an exception keeps the group out. */
+  isTurnedOff?: boolean;
+  /** What keeps the group in place until a person acts, such as its job file. */
+  obstacle?: Reason | undefined;
+  /** What a move would have to wait for, such as a deployment. */
+  hold?: Reason | undefined;
+  /** The leader's reasons for the group's allocations. */
+  stays: readonly { code?: string | undefined; reason: string; untilMs?: number | undefined }[];
+  isMoving: boolean;
+  isPaused: boolean;
+  balance: Balance | null;
+}
+
+/** With these reasons, only time has to pass. */
+const COUNTDOWNS = new Set(["waiting", "waiting-to-spread", "waiting-to-rebalance", "rebalancing-missed"]);
+
+export const NOT_PLANNED: Reason = { code: "not-planned", text: "The placement leader has planned no move so far." };
+
+export function moveStateOf(facts: MoveFacts): MoveState {
+  const { mode, hold, balance } = facts;
+  if (facts.isMoving) return { code: "moving" };
+  if (mode === undefined) return { code: facts.isTurnedOff ? "off" : "not-selected" };
+  const stays = facts.stays
+    .map(({ code = "unknown", reason, untilMs }) => ({ reason: { code, text: reason }, untilMs }))
+    .filter(({ reason }) => classOf(reason.code) !== "wellPlaced")
+    .sort((a, b) => (a.untilMs ?? Number.MAX_VALUE) - (b.untilMs ?? Number.MAX_VALUE));
+  const obstacle = facts.obstacle ?? stays.find(({ reason }) => classOf(reason.code) !== "transient")?.reason;
+  if (obstacle !== undefined) return { code: "blocked", reason: obstacle };
+  if (mode === DRY_RUN) return { code: "dry-run" };
+  if (facts.isPaused) return { code: "paused" };
+  if (stays.some(({ reason }) => reason.code === "moving")) return { code: "moving" };
+  const due = hold ? undefined : stays.find(({ reason }) => COUNTDOWNS.has(reason.code));
+  if (due) return { code: "due", reason: due.reason, ...(due.untilMs !== undefined && { atMs: due.untilMs }) };
+  const reason = hold ?? stays[0]?.reason ?? (wouldGainFromMove(balance) ? NOT_PLANNED : undefined);
+  return reason === undefined ? { code: "idle" } : { code: "waiting", reason };
+}
+
+export function wouldGainFromMove(balance: Balance | null): boolean {
+  return balance === "uneven" || balance === "crowded";
+}
+
+/** `used` has the place of each allocation, and `usable` that of each client that the group may use. */
+export function placesOf(used: readonly string[], usable: readonly string[] = []): Place[] {
+  const byName = groupByKey(used, (name) => name);
+  return [...new Set([...used, ...usable])]
+    .sort(NATURAL_ORDER.compare)
+    .map((name) => ({ name, count: byName.get(name)?.length ?? 0 }));
+}
+
+const NATURAL_ORDER = new Intl.Collator("en", { numeric: true });
+
+/** Returns the row's position in a table. The rows that need a person have the lowest numbers. */
+export function urgencyOf({ balance, state }: Pick<GroupRow, "balance" | "state">): number {
+  const isUneven = wouldGainFromMove(balance);
+  if (state?.code === "blocked") return isUneven ? 0 : 1;
+  const isInHand = ["due", "moving", "waiting", "paused"].includes(state?.code ?? "");
+  if (isUneven && !isInHand && state?.code !== "off") return 2;
+  if (FLAWED.includes(balance)) return 3;
+  if (isInHand) return 4;
+  return balance === "even" || state?.code === "idle" ? 5 : 6;
+}
+
+/** Only a change of the job file or of the clients evens these groups out. */
+const FLAWED: readonly (Balance | null)[] = ["missing-label", "conflict", "nowhere-to-spread", "one-zone"];

@@ -1,0 +1,91 @@
+/** Words the cells of a row. No word comes from a job file, except the names of places. */
+import { formatUtcTime } from "../../../../base/text/time-text.js";
+import type { Balance, MoveState, Nearness, Place } from "./row.js";
+
+export const BALANCE_WORDS: Readonly<Record<Balance, string>> = {
+  even: "even",
+  uneven: "uneven",
+  crowded: "crowded client",
+  conflict: "spreads conflict",
+  restricted: "held by its rules",
+  "missing-label": "spread label missing",
+  "nowhere-to-spread": "nowhere to spread",
+  "one-zone": "one zone, no spread",
+  "no-spread": "no spread",
+  incomplete: "incomplete",
+  deploying: "deploying",
+  unknown: "unknown",
+};
+
+const STATE_WORDS: Readonly<Record<MoveState["code"], string>> = {
+  idle: "nothing to do",
+  due: "moves soon",
+  moving: "moving",
+  waiting: "waits",
+  paused: "paused",
+  "dry-run": "dry run",
+  blocked: "blocked",
+  "not-selected": "not selected",
+  off: "turned off",
+  unknown: "unknown",
+};
+
+/** Any other code reads well with spaces for its hyphens, as `sticky-disk` does. */
+const REASON_WORDS: ReadonlyMap<string, string> = new Map(
+  Object.entries({
+    "not-one-policy": "needs one policy",
+    "invalid-min-healthy": "invalid ibrl_min_healthy",
+    "no-check": "no health check",
+    "no-shutdown-delay": "no shutdown_delay",
+    "must-not-overlap": "replace = false",
+    "per-allocation-volume": "per_alloc volume",
+    "single-node-volume": "single-node volume",
+    "serves-alone": "no other serves",
+    "is-primary": "runs a primary",
+    "no-room-on-better-nodes": "no room",
+    "no-room-on-far-nodes": "no room",
+    "no-room-to-rebalance": "no room",
+    "rebalancing-given-up": "too many misses",
+    "call-failed": "call to Nomad failed",
+    deploying: "deployment",
+    queued: "its turn",
+    draining: "drain",
+    "clients-held": "stuck update",
+    "other-moves-first": "other moves",
+    "too-many-replacements": "other moves",
+    "other-replacement": "other moves",
+    "retry-backoff": "last move missed",
+    "reading-too-old": "slow servers",
+    "not-planned": "no move planned",
+    "ranks-mismatch": "ranks do not fit",
+  }),
+);
+
+export function reasonWords(code: string): string {
+  return REASON_WORDS.get(code) ?? code.replaceAll("-", " ");
+}
+
+export function stateText({ code, reason, atMs }: MoveState, nowMs: number): string {
+  if (code === "due")
+    return atMs !== undefined && atMs > nowMs ? `moves at ${formatUtcTime(atMs, nowMs)} UTC` : STATE_WORDS.due;
+  return STATE_WORDS[code] + (reason === undefined ? "" : `: ${reasonWords(reason.code)}`);
+}
+
+const MAX_NAMED_PLACES = 4;
+
+/** Returns a text such as `zone-a 4, zone-b 0`. Many places are summed up. */
+export function placesText(places: readonly Place[]): string {
+  const used = places.filter(({ count }) => count > 0);
+  const named = (all: readonly Place[]) => all.map(({ name, count }) => `${name} ${count}`).join(", ");
+  if (used.length === 0) return "none running";
+  if (places.length <= MAX_NAMED_PLACES) return named(places);
+  const counts = used.map(({ count }) => count);
+  const range = [...new Set([Math.min(...counts), Math.max(...counts)])].join(" to ");
+  const empty = places.length - used.length;
+  const summary = used.length < MAX_NAMED_PLACES ? named(used) : `${range} each in ${used.length} places`;
+  return empty === 0 ? summary : `${summary}, ${empty} empty`;
+}
+
+export function nearnessText({ to, count, total }: Nearness): string {
+  return count === null ? "unknown" : `${count} of ${total} ${to === "target" ? "near" : "on best"}`;
+}
