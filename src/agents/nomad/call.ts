@@ -2,7 +2,9 @@
  * Defines the arguments, results and errors that all calls to Nomad share. Code outside this directory imports them
  * from api.ts.
  */
+import * as json from "../../base/json/json-fields.js";
 import { AgentError } from "../agent-error.js";
+import type { JobName } from "./job-name.js";
 
 /** A change to the dynamic metadata of a Nomad node. A null value removes the key. */
 export type NodeMeta = Readonly<Record<string, string | null>>;
@@ -50,6 +52,23 @@ export type SendNomadCall = <T>(
   decode: (value: unknown) => T,
   options?: NomadCallOptions,
 ) => Promise<T>;
+
+/** Nomad takes these ends of a job's path for another endpoint, even if they are a part of the job's ID. */
+const JOB_ENDPOINT =
+  /\/(actions?|allocations|deployments?|dispatch|evaluate|evaluations|force|payload|plan|revert|scale|services|stable|submission|summary|tag|versions)$/;
+const jobVersions = json.property("Versions", json.anyArray);
+
+/** Reads a job whose ID a user has chosen. A job such as `team/plan` has no path of its own, but the list of its versions has. */
+export function readJob<T>(
+  send: SendNomadCall,
+  { jobId, namespace }: JobName,
+  decode: (job: unknown) => T,
+  options?: NomadCallOptions,
+): Promise<T> {
+  if (!JOB_ENDPOINT.test(jobId)) return send(jobRead("job", jobPath(jobId), { namespace }), decode, options);
+  const decodeNewest = (value: unknown) => decode(jobVersions.read(value)[0]);
+  return send(jobRead("job", `${jobPath(jobId)}/versions`, { namespace }), decodeNewest, options);
+}
 
 /** If `index` is set, the read is a blocking query: it waits for a newer index, for at most `waitMs`. */
 export type BlockingCallOptions = NomadCallOptions & { index?: string | undefined; waitMs?: number };

@@ -2,7 +2,7 @@
 import * as json from "../../base/json/json-fields.js";
 import { undefinedOnError } from "../agent-error.js";
 import { forEachConcurrently } from "../../base/for-each-concurrently.js";
-import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "./call.js";
+import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, readJob, type SendNomadCall } from "./call.js";
 import { nanosAsMs } from "./decode.js";
 import { type JobName, jobNames } from "./job-name.js";
 import { HAS_MOVE_MODE } from "./steering/move-keys.js";
@@ -19,7 +19,6 @@ export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
 type JobListOptions = NomadCallOptions & { namespace?: string };
 
 export function userJobCalls(send: SendNomadCall) {
-  const callFor = ({ jobId, namespace }: JobName, part = "") => jobRead("job", jobPath(jobId) + part, { namespace });
   return {
     /** Lists the failed allocations of service jobs that Nomad has not collected yet. */
     failedAllocations: (options: NomadCallOptions) => {
@@ -44,7 +43,7 @@ export function userJobCalls(send: SendNomadCall) {
       const decode = (value: unknown) => jobNames(value, canRunAgain);
       const names = await send({ ...JOB_LIST, query: { namespace, filter: NOT_FINISHED } }, decode, options);
       await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
-        const job = await undefinedOnError("not-found", send(callFor(name), json.anyObject.read, options));
+        const job = await undefinedOnError("not-found", readJob(send, name, json.anyObject.read, options));
         if (job === undefined) return;
         if (JSON.stringify(job).includes(attribute)) found.push(name);
         onJob?.(name, job);
@@ -60,7 +59,8 @@ export function userJobCalls(send: SendNomadCall) {
     requireAllNamespaces: (options?: NomadCallOptions) =>
       send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}, options),
     /** Returns the canaries of each group whose deployment is in progress and not promoted. */
-    unpromotedCanaries: (name: JobName) => send(callFor(name, "/deployment"), decodeUnpromotedCanaries),
+    unpromotedCanaries: ({ jobId, namespace }: JobName) =>
+      send(jobRead("job", `${jobPath(jobId)}/deployment`, { namespace }), decodeUnpromotedCanaries),
     /** Lists the IDs of the clients that do not match a filter of node-filters.ts. */
     clientsOutside: (filter: string) => send({ ...NODE_LIST, query: { filter: `not (${filter})` } }, ids.read),
     /** Lists the instances of a service in Nomad's own registry, which does not know their health. */

@@ -69,7 +69,12 @@ export function createSteering(core: Core, placement: Placement): Steering {
     logger,
   });
   const health = new HealthReader({ consul, nomad: nomad.steering, clock });
-  const dependents = new DependentJobs({ nomad: nomad.steering, clock });
+  const dependents = new DependentJobs({
+    nomad: nomad.steering,
+    clock,
+    onSkipped: ({ namespace, jobId }, { message }) =>
+      logger.warn({ namespace, job: jobId, reason: message }, "cannot read a job, so moves ignore its templates"),
+  });
   const planner = new MovePlanner({
     nomad: nomad.steering,
     health,

@@ -2,7 +2,7 @@
 import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
-import { JOB_LIST, jobPath, jobRead, type SendNomadCall } from "../call.js";
+import { JOB_LIST, jobRead, readJob, type SendNomadCall } from "../call.js";
 import { jobNames } from "../job-name.js";
 
 export interface PortUse {
@@ -39,10 +39,7 @@ export function portCalls(send: SendNomadCall) {
       );
       const found: RegisteredJob[] = [];
       await forEachConcurrently(names, MAX_CONCURRENT_READS, async ({ namespace, jobId }) => {
-        const job = await undefinedOnError(
-          "not-found",
-          send(jobRead("job", jobPath(jobId), { namespace }), registeredJob.read),
-        );
+        const job = await undefinedOnError("not-found", readJob(send, { jobId, namespace }, registeredJob.read));
         if (job !== undefined) found.push({ namespace, jobId, ...job });
       });
       return found;

@@ -12,6 +12,7 @@ import {
   jobWrite,
   NODE_LIST,
   nodePath,
+  readJob,
 } from "../call.js";
 import { decodePlan, taskGroups } from "../decode.js";
 import { decodeGroupAllocation } from "./allocations.js";
@@ -98,8 +99,7 @@ export function steeringCalls(send: SendNomadCall) {
       const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };
       return send({ ...JOB_LIST, query }, decodeRunningJobs, options);
     },
-    job: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
-      send(jobRead("job", jobPath(jobId), { namespace }), decodeMovableJob, options),
+    job: (name: JobName, options?: NomadCallOptions) => readJob(send, name, decodeMovableJob, options),
     allocations: ({ jobId, namespace }: JobName, options?: NomadCallOptions) =>
       send(
         jobRead("job allocations", `${jobPath(jobId)}/allocations`, { namespace }),

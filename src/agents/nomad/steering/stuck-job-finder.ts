@@ -3,7 +3,7 @@ import * as json from "../../../base/json/json-fields.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { nomadHas } from "../admin/versions.js";
-import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, type SendNomadCall } from "../call.js";
+import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, readJob, type SendNomadCall } from "../call.js";
 import { type JobName, jobKey, jobNameFields, toJobName } from "../job-name.js";
 import type { NomadUserJobs } from "../user-jobs.js";
 import { decodeGroupAllocation } from "./allocations.js";
@@ -32,7 +32,7 @@ export function stuckJobFinder({ send, serverVersions, requireAllNamespaces }: S
 
   const inspect = async (name: JobName, options: NomadCallOptions): Promise<StuckJob | "settled" | undefined> => {
     const callFor = (part: string) => jobRead("job", jobPath(name.jobId) + part, { namespace: name.namespace });
-    const { pool, datacenters, ...job } = await send(callFor(""), updatedJob.read, options);
+    const { pool, datacenters, ...job } = await readJob(send, name, updatedJob.read, options);
     if (!job.isSystem && job.canaryGroups.length === 0) return "settled";
     const allocationList = { maxBytes: MAX_ALLOCATIONS_BYTES, ...callFor("/allocations") };
     const allocations = await send(allocationList, json.array(json.field(decodeGroupAllocation)).read, options);

@@ -14,6 +14,8 @@ import type { GroupObstacle } from "./stay-reason.js";
 export interface DependentJobsDeps {
   nomad: Pick<NomadSteering, "runningJobs" | "job">;
   clock: Pick<Clock, "monoMs">;
+  /** Is told of a job that Nomad does not return, and whose templates are therefore not respected. */
+  onSkipped?: (job: JobName, error: NomadError) => void;
 }
 
 interface KnownJob extends JobRevision {
@@ -27,6 +29,7 @@ const MAX_CONCURRENT_READS = 4;
 /** Nomad is asked only about a group with services, and a job is read again only after it has changed. */
 export class DependentJobs {
   readonly #byKey = new Map<string, KnownJob>();
+  readonly #skipped = new Map<string, JobName>();
   #updating: Promise<void> | undefined;
   #updatedAtMs = -Infinity;
 
@@ -59,11 +62,12 @@ export class DependentJobs {
   }
 
   async #update(signal: AbortSignal | undefined): Promise<void> {
-    const { nomad, clock } = this.deps;
+    const { nomad, clock, onSkipped } = this.deps;
     const listed = await nomad.runningJobs({ signal });
     const isKnown = (one: JobRevision) =>
       one.modifyIndex !== undefined && one.modifyIndex === this.#byKey.get(jobKey(one))?.modifyIndex;
     retainJobs(this.#byKey, listed.filter(isKnown));
+    retainJobs(this.#skipped, listed);
     await forEachConcurrently(
       listed.filter((one) => !isKnown(one)),
       MAX_CONCURRENT_READS,
@@ -72,11 +76,17 @@ export class DependentJobs {
           this.remember(revision, (await nomad.job(revision, { signal })).document);
         } catch (error) {
           // One job that cannot be read must not stop the moves of all others.
-          const isForbidden = error instanceof NomadError && error.code === "permission";
-          if (!isForbidden && !isSingleItemError(error)) throw error;
+          if (!concernsOneJob(error)) throw error;
+          const key = jobKey(revision);
+          if (error.code !== "not-found" && !this.#skipped.has(key)) onSkipped?.(toJobName(revision), error);
+          this.#skipped.set(key, toJobName(revision));
         }
       },
     );
     this.#updatedAtMs = clock.monoMs();
   }
+}
+
+function concernsOneJob(error: unknown): error is NomadError {
+  return (error instanceof NomadError && ["permission", "rejected"].includes(error.code)) || isSingleItemError(error);
 }
