@@ -1,7 +1,7 @@
 /** Decodes which services a job registers, and which services its templates list. */
 import * as json from "../../../base/json/json-fields.js";
 import { flag } from "../../../base/fields.js";
-import { taskGroups } from "../decode.js";
+import { stringMap, taskGroups } from "../decode.js";
 import { readMoveKeys } from "../steering/move-keys.js";
 
 interface ServiceName {
@@ -9,7 +9,9 @@ interface ServiceName {
   provider: "consul" | "nomad";
 }
 
-interface ServiceQuery extends ServiceName {
+interface ServiceQuery extends Pick<ServiceName, "provider"> {
+  /** Undefined if the query is made for every service of the registry. */
+  name: string | undefined;
   /** Empty if the query is for all instances. */
   tag: string;
 }
@@ -27,12 +29,13 @@ export interface GroupService extends ServiceName {
   hasTagOverride: boolean;
   /** The task that declares the service. Absent if the group does. */
   task?: string;
-  /** True if Nomad waits between deregistering the service and stopping the task behind it. */
-  hasShutdownDelay: boolean;
+  /** The time for which Nomad waits between deregistering the service and stopping the first task behind it. */
+  shutdownDelayMs: number;
 }
 
 const provider = json.field((value): ServiceName["provider"] => (value === "nomad" ? "nomad" : "consul"));
 const name = json.at("Name", json.stringOrEmpty);
+const meta = json.at("Meta", stringMap);
 const serviceFields = {
   name,
   provider: json.at("Provider", provider),
@@ -46,6 +49,7 @@ const serviceFields = {
 };
 const levelFields = {
   name,
+  meta,
   services: json.at("Services", json.arrayOrEmpty(json.object(serviceFields))),
   delayNs: json.at("ShutdownDelay", json.withDefault(json.number, 0)),
 };
@@ -65,7 +69,14 @@ const taskFields = {
 };
 const taskGroup = json.object({ ...levelFields, tasks: json.at("Tasks", json.arrayOrEmpty(json.object(taskFields))) });
 const job = json.object({ name, groups: json.at("TaskGroups", json.arrayOrEmpty(taskGroup)) });
-const jobName = json.property("Name", json.stringOrEmpty);
+const jobIdentity = json.object({
+  name,
+  meta,
+  id: json.at("ID", json.stringOrEmpty),
+  namespace: json.at("Namespace", json.stringOrEmpty),
+});
+
+type Level = Pick<ReturnType<typeof jobIdentity.read>, "name" | "meta">;
 
 /**
  * Nomad stops an allocation in this order: it deregisters the group's services, and waits for the group's delay. For each
@@ -73,19 +84,42 @@ const jobName = json.property("Name", json.stringOrEmpty);
  */
 export function servicesOfGroup(document: json.JsonObject, groupDocument: json.JsonObject): GroupService[] {
   const group = taskGroup.read(groupDocument);
-  const names = { JOB: jobName.read(document), GROUP: group.name };
-  const hasShutdownDelay = group.delayNs > 0 || group.tasks.every(({ hook, delayNs }) => delayNs > 0 || hook !== "");
-  const services: GroupService[] = [
-    ...group.services.map((service) => ({ hasShutdownDelay, ...service })),
+  const identity = jobIdentity.read(document);
+  const leader = group.tasks.find(({ isLeader }) => isLeader);
+  const firstStopped = leader ? [leader] : group.tasks.filter(({ hook }) => hook === "");
+  const taskDelayNs = firstStopped.length === 0 ? 0 : Math.min(...firstStopped.map(({ delayNs }) => delayNs));
+  return [
+    ...group.services.map((service) => ({
+      shutdownDelayMs: (group.delayNs + taskDelayNs) / 1e6,
+      ...service,
+      name: interpolate(service.name, identity, group),
+    })),
     ...group.tasks.flatMap((task) =>
-      task.services.map((service) => ({ task: task.name, hasShutdownDelay: task.delayNs > 0, ...service })),
+      task.services.map((service) => ({
+        task: task.name,
+        shutdownDelayMs: task.delayNs / 1e6,
+        ...service,
+        name: interpolate(service.name, identity, group, task),
+      })),
     ),
   ];
-  return services.map((service) => {
-    const values: Record<string, string | undefined> = { TASK: service.task, ...names };
-    const valueOf = (variable: string, level: string) => values[level] ?? variable;
-    return { ...service, name: service.name.replace(/\$\{NOMAD_(JOB|GROUP|TASK)_NAME\}/g, valueOf) };
-  });
+}
+
+/** Fills in the variables that have the same value in all allocations. A lower level's `meta` wins. */
+function interpolate(text: string, identity: ReturnType<typeof jobIdentity.read>, group: Level, task?: Level): string {
+  if (!text.includes("${")) return text;
+  const values = new Map([
+    ["JOB_ID", identity.id],
+    ["JOB_NAME", identity.name],
+    ["NAMESPACE", identity.namespace],
+    ["GROUP_NAME", group.name],
+    ["TASK_NAME", task?.name],
+  ]);
+  for (const [key, value] of [...identity.meta, ...group.meta, ...(task?.meta ?? [])]) {
+    const variable = `META_${key.replace(/[^\w.]/g, "_")}`;
+    values.set(variable, value).set(variable.toUpperCase(), value);
+  }
+  return text.replace(/\$\{NOMAD_([\w.]+)\}/g, (whole, variable: string) => values.get(variable) ?? whole);
 }
 
 /** A main task that ends while another task, which might be its proxy, still takes requests. */
@@ -114,6 +148,13 @@ export function earlyEnds(document: json.JsonObject, groupName: string): EarlyEn
 const SERVICE_CALL =
   /(?<![\w.$])(service|connect|nomadService)\s+(?:\d+\s+(?:\([^()]*\)|[^\s()]+)\s+)?["`]([^"`\s]+)["`]/g;
 
+const STRING_LITERAL = /"(?:[^"\\]|\\.)*"|`[^`]*`/g;
+/** For each registry, the function that lists all of its services, and those that return the instances of one. */
+const REGISTRIES = [
+  { provider: "consul", list: "services", lookups: ["service", "connect"] },
+  { provider: "nomad", list: "nomadServices", lookups: ["nomadService"] },
+] as const;
+
 /** Returns the queries that restart a task of the job, except in the groups that accept this or have no allocations. */
 export function restartingQueries(document: json.JsonObject): RestartingQuery[] {
   return taskGroups
@@ -124,7 +165,8 @@ export function restartingQueries(document: json.JsonObject): RestartingQuery[] 
 
 /** Returns one of the group's `services` whose changes restart the group's own tasks. */
 export function ownServiceThatRestarts(group: json.JsonObject, services: readonly GroupService[]): string | undefined {
-  return queriesOfGroup(group).find((query) => services.some((service) => canReturn(query, service)))?.name;
+  const queries = queriesOfGroup(group);
+  return services.find((service) => queries.some((query) => canReturn(query, service)))?.name;
 }
 
 /** A template in a file or an artifact is not visible. */
@@ -133,18 +175,30 @@ function queriesOfGroup(document: json.JsonObject): RestartingQuery[] {
   return tasks
     .filter(({ hook, isSidecar }) => isSidecar || (hook !== "prestart" && hook !== "poststop"))
     .flatMap(({ templates }) => templates.filter(({ restarts, isRenderedOnce }) => restarts && !isRenderedOnce))
-    .flatMap(actionsOf)
+    .map(actionsOf)
+    .flatMap((actions) => [...literalQueries(actions), ...queriesForAll(actions)])
+    .map((query) => ({ group, ...query }));
+}
+
+function literalQueries(actions: readonly string[]): ServiceQuery[] {
+  return actions
     .flatMap((action) => [...action.matchAll(SERVICE_CALL)])
-    .map(([, call, query = ""]) => ({
-      group,
-      ...parseQuery(query),
-      provider: call === "nomadService" ? "nomad" : "consul",
-    }));
+    .map(([, call, query = ""]) => ({ provider: call === "nomadService" ? "nomad" : "consul", ...parseQuery(query) }));
+}
+
+/** In a template that lists a registry's services, a computed name can be that of any of them. */
+function queriesForAll(actions: readonly string[]): ServiceQuery[] {
+  const code = actions.map((action) => action.replace(SERVICE_CALL, "").replace(STRING_LITERAL, "")).join(" ");
+  // A field begins with a dot and a variable with a dollar sign, so neither equals the name of a function.
+  const words = new Set(code.match(/[\w.$]+/g));
+  return REGISTRIES.filter(({ list, lookups }) => words.has(list) && lookups.some((one) => words.has(one))).map(
+    ({ provider }) => ({ provider, name: undefined, tag: "" }),
+  );
 }
 
 /** A query for a named datacenter counts too, because the job does not say in which Consul datacenter it runs. */
 export function canReturn(query: ServiceQuery, service: GroupService): boolean {
-  if (query.name !== service.name || query.provider !== service.provider) return false;
+  if ((query.name ?? service.name) !== service.name || query.provider !== service.provider) return false;
   return (
     query.tag === "" || service.hasTagOverride || service.tags.some((tag) => tag === query.tag || tag.includes("${"))
   );

@@ -69,14 +69,23 @@ const volume = json.object({
   isCsi: json.at("Type", json.equals("csi")),
   isSticky: json.at("Sticky", flag),
   isPerAllocation: json.at("PerAlloc", flag),
+  isReadOnly: json.at("ReadOnly", flag),
   /** Several nodes can have the volume attached at once, each with the same access. */
   isMultiNode: json.at("AccessMode", isMultiNode),
 });
+
+const volumeMounts = json.property(
+  "VolumeMounts",
+  json.arrayOrEmpty(
+    json.object({ volume: json.at("Volume", json.stringOrEmpty), isReadOnly: json.at("ReadOnly", flag) }),
+  ),
+);
 
 const taskGroup = json.object({
   count: json.at("Count", json.count),
   maxCount: json.at("Scaling.Max", json.lenient(json.count)),
   configs: json.at("Tasks", json.arrayOrEmpty(json.property("Config", json.withDefault(json.anyObject, {})))),
+  mounts: json.at("Tasks", json.arrayOrEmpty(volumeMounts)),
   disk: json.at("EphemeralDisk", json.withDefault(json.object({ Sticky: flag, Migrate: flag }), {})),
   volumes: json.at("Volumes", json.mapOf(volume)),
   forbidsReplacement: json.at("Disconnect.Replace", json.equals(false)),
@@ -118,9 +127,15 @@ function resourcesOf(group: json.JsonObject) {
 }
 
 function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
-  const { count, maxCount, configs, disk, volumes, forbidsReplacement, preventsReschedule } = taskGroup.read(group);
+  const { count, maxCount, configs, mounts, disk, volumes, forbidsReplacement, preventsReschedule } =
+    taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
   const services = servicesOfGroup(job, group);
+  // A task can write to a volume that no task mounts, if its driver does not isolate the file system.
+  const isOnlyRead = (name: string) => {
+    const ofVolume = mounts.flat().filter((mount) => mount.volume === name);
+    return ofVolume.length > 0 && ofVolume.every(({ isReadOnly }) => isReadOnly);
+  };
   return {
     count,
     /** The maximum of the group's `scaling` block. */
@@ -138,6 +153,6 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
     ...decodePlacementRules(group, job),
     writableMounts: configs.flatMap(writableMountsOf),
     hasStickyDisk: disk.Sticky || disk.Migrate,
-    volumes: [...volumes].map(([name, one]) => ({ name, ...one })),
+    volumes: [...volumes].map(([name, one]) => ({ name, ...one, isReadOnly: one.isReadOnly || isOnlyRead(name) })),
   };
 }

@@ -21,18 +21,32 @@ function listingGroup({ text = LISTING, template = {}, task = {}, group = {} } =
 }
 
 /** The job `cart` has the group `web`, whose service has the job's name. */
-function cluster(others: ReturnType<typeof jobOf>[], { Provider = "consul", ownGroups = [] as object[] } = {}) {
-  const web = { Name: "web", Count: 3, Services: [{ Name: "${NOMAD_JOB_NAME}", Provider, Tags: ["v1.2"] }] };
-  const cart = jobOf("cart", [web, ...ownGroups]);
-  const state = { nowMs: 0, paths: [] as string[], errors: new Map<string, NomadError["code"]>() };
+function cluster(
+  others: ReturnType<typeof jobOf>[],
+  { Provider = "consul", Name = "${NOMAD_JOB_NAME}", ownGroups = [] as object[] } = {},
+) {
+  const web = { Name: "web", Count: 3, Meta: { tier: "gold" }, Services: [{ Name, Provider, Tags: ["v1.2"] }] };
+  const cart = jobOf("cart", [web, ...ownGroups], { Meta: { tier: "basic", "cost-center": "sales" } });
+  const state = {
+    nowMs: 0,
+    skipped: [] as string[],
+    paths: [] as string[],
+    errors: new Map<string, NomadError["code"]>(),
+  };
   const nomad = steeringCalls(async ({ path }, decode) => {
     state.paths.push(path);
     const code = state.errors.get(path);
     if (code !== undefined) throw new NomadError(code, "job", code);
     const jobs = [cart, ...others];
+    const versioned = jobs.find(({ ID }) => path === `/v1/job/${encodeURIComponent(ID)}/versions`);
+    if (versioned) return decode({ Versions: [versioned, jobOf(versioned.ID, [])] });
     return decode(path === "/v1/jobs" ? jobs : jobs.find(({ ID }) => path === `/v1/job/${ID}`));
   });
-  const dependents = new DependentJobs({ nomad, clock: { monoMs: () => state.nowMs } });
+  const dependents = new DependentJobs({
+    nomad,
+    clock: { monoMs: () => state.nowMs },
+    onSkipped: ({ jobId }) => state.skipped.push(jobId),
+  });
   const reasons = async (group = "web") =>
     (await dependents.obstacles(decodeMovableJob(cart), group)).map((reason) => stayText(reason, 0));
   return { state, reasons };
@@ -53,6 +67,13 @@ describe("DependentJobs", () => {
     { text: '{{ nomadService "cart" }}', Provider: "nomad", job: { Namespace: "shop" }, names: [] },
     { text: '{{ nomadService "cart" }}', names: [] },
     { text: '{{ service "cart.web" }} service "cart" {{/* service "cart" */}} {{ service "cart-2" }}', names: [] },
+    { text: "{{ range services }}{{ range service .Name }}{{ .Port }}{{ end }}{{ end }}", names: ["front"] },
+    { text: '{{range $one := services "@dc1"}}{{ $one.Name | connect }}{{end}}', names: ["front"] },
+    { text: '{{ range services }}{{ service (printf "%s|any" .Name) }}{{ end }}', names: ["front"] },
+    { text: "{{ range nomadServices }}{{ nomadService 1 $id .Name }}{{ end }}", Provider: "nomad", names: ["front"] },
+    { text: "{{ range nomadServices }}{{ nomadService .Name }}{{ end }}", names: [] },
+    { text: '{{ range $service := services }}{{ $service.Name }}{{ key "a service" }}{{ service "mail" }}', names: [] },
+    { text: '{{ range ls "services" }}{{ service .Key }}{{ end }}', names: [] },
     { template: { ChangeMode: "signal" }, names: [] },
     { template: { Once: true }, names: [] },
     { task: { Lifecycle: { Hook: "prestart" } }, names: [] },
@@ -68,6 +89,19 @@ describe("DependentJobs", () => {
     expect(await reasons()).toEqual(
       names.map((name) => expect.stringMatching(`restart the job ${name}, .*change_mode = "signal"`)),
     );
+  });
+
+  test.each([
+    { Name: "${NOMAD_NAMESPACE}-${NOMAD_JOB_ID}", filledIn: "default-cart" },
+    { Name: "${NOMAD_GROUP_NAME}-${NOMAD_META_tier}", filledIn: "web-gold" },
+    { Name: "${NOMAD_META_COST_CENTER}-api", filledIn: "sales-api" },
+  ])("knows the service $Name as $filledIn", async ({ Name, filledIn }) => {
+    const front = jobOf("front", [listingGroup({ text: `{{ service "${filledIn}" }}` })]);
+    expect(await cluster([front], { Name }).reasons()).toEqual([expect.stringContaining(`service "${filledIn}"`)]);
+  });
+
+  test.each(["ops/plan", "ops/summary"])("reads the job %s, whose path is that of another endpoint", async (id) => {
+    expect(await cluster([jobOf(id, [listingGroup()])]).reasons()).toEqual([expect.stringContaining(`job ${id},`)]);
   });
 
   test("names other jobs and the job's own other groups in one reason", async () => {
@@ -97,11 +131,17 @@ describe("DependentJobs", () => {
     expect(state.paths).toEqual(["/v1/jobs", "/v1/job/front"]);
   });
 
-  test("skips a job that it may not read, but does not take an outage for an answer", async () => {
-    const { state, reasons } = cluster(["front", "mail"].map((id) => jobOf(id, [listingGroup()])));
-    state.errors.set("/v1/job/front", "no-leader");
-    await expect(reasons()).rejects.toMatchObject({ code: "no-leader" });
-    state.errors.set("/v1/job/front", "permission");
-    expect(await reasons()).toEqual([expect.stringContaining("the job mail,")]);
-  });
+  test.each(["permission", "rejected", "too-large"] as const)(
+    "skips a job after the error %s and names it once, but not in an outage",
+    async (code) => {
+      const { state, reasons } = cluster(["front", "mail"].map((id) => jobOf(id, [listingGroup()])));
+      state.errors.set("/v1/job/front", "no-leader");
+      await expect(reasons()).rejects.toMatchObject({ code: "no-leader" });
+      state.errors.set("/v1/job/front", code);
+      expect(await reasons()).toEqual([expect.stringContaining("the job mail,")]);
+      state.nowMs += 10_000;
+      await reasons();
+      expect(state.skipped).toEqual(["front"]);
+    },
+  );
 });
