@@ -6,6 +6,7 @@ import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js"
 import { lackOfStandIns, outageOf, primaryRole } from "./caller-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
+/** A group of three or more keeps this many healthy allocations during a move. */
 export const DEFAULT_MIN_HEALTHY = 2;
 
 export interface ProposedStop {
@@ -45,6 +46,11 @@ export function reasonToStay(
     if (reason !== undefined && !sharesFault(one, stop, healthOf)) return reason;
   }
   return harmToCallers(stop, counted, healthOf);
+}
+
+/** Returns how many other allocations must be healthy when one leaves an ineligible node. Only a pair's key counts there. */
+export function minHealthyInEvacuation(group: MovableGroup | undefined): number {
+  return group?.count === 2 && ["0", "1"].includes(group.minHealthy ?? "1") ? 1 : DEFAULT_MIN_HEALTHY;
 }
 
 function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason | undefined {
@@ -104,7 +110,7 @@ export function risksOfMoving({ count, isRescheduled, restartingService, health,
   if (count <= 1) return risks;
   if (restartingService !== undefined) risks.push({ code: "restarts-itself", service: restartingService });
   if (health.isUnchecked) risks.push({ code: "no-check" });
-  const undelayed = services.filter(({ hasShutdownDelay }) => !hasShutdownDelay);
+  const undelayed = services.filter(({ shutdownDelayMs }) => shutdownDelayMs === 0);
   for (const [task, [{ name }]] of groupByKey(undelayed, (service) => service.task))
     risks.push({ code: "no-shutdown-delay", service: name, task });
   return risks;
@@ -130,7 +136,7 @@ export function tieToNode(group: MovableGroup): GroupObstacle | undefined {
 
 function localData({ volumes, writableMounts: [mount], mayLeaveData }: MovableGroup): GroupObstacle | undefined {
   if (mayLeaveData) return undefined;
-  const volume = volumes.find(({ isCsi }) => !isCsi);
+  const volume = volumes.find(({ isCsi, isReadOnly }) => !isCsi && !isReadOnly);
   if (volume !== undefined) return { code: "local-data", kind: "host volume", name: volume.name };
   return mount === undefined ? undefined : { code: "local-data", kind: "mount", name: mount };
 }

@@ -8,7 +8,7 @@ import { LEAVE_BAD_HOSTS_META_KEY } from "../../../agents/nomad/steering/move-ke
 import type { Clock } from "../../../runtime/clock.js";
 import type { AllocationMove, LedgerEntry } from "../ledger.js";
 import type { Round } from "../round/round.js";
-import { DEFAULT_MIN_HEALTHY, type ProposedStop, reasonToStay } from "./allocation-rules.js";
+import { minHealthyInEvacuation, type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import { JobTurns, retainJobs } from "./job-turns.js";
 import { actionOf, type MoveSearch, type MoveStep } from "./move-step.js";
 import { failedCall, type Stay } from "./stay.js";
@@ -91,7 +91,7 @@ export class Evacuator implements MoveSearch {
         allocation,
         isOnFaultyNode: true,
         avoided: new Set([...avoided, note.clientId]),
-        minHealthyOthers: DEFAULT_MIN_HEALTHY,
+        minHealthyOthers: minHealthyInEvacuation(job.groups.get(allocation.group)),
       };
       let stay = await this.#obstacleTo(stop, job, live, signal);
       if (stay?.code === "old-version") stay = (await guard.reasonInUpdate(allocation.group, live, signal)) ?? stay;

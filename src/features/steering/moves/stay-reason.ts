@@ -260,9 +260,8 @@ function tooManyMissesText({
 }
 
 function tooSmallText({ count, minHealthy }: { count: number; minHealthy: number | undefined }): string {
-  const advice = `To accept that, add ${MIN_HEALTHY_META_KEY} = "${count - 1}" to the group's meta.`;
   if (count === 0) return "The group's count is 0.";
-  if (count === 1) return `A single allocation is down during a move. ${advice}`;
-  if (minHealthy === undefined) return `A move would leave only one healthy allocation. ${advice}`;
+  if (count === 1)
+    return `A single allocation is down during a move. To accept that, add ${MIN_HEALTHY_META_KEY} = "0" to the group's meta.`;
   return `The group's count of ${count} must exceed its ${MIN_HEALTHY_META_KEY} of ${minHealthy}.`;
 }

@@ -87,7 +87,7 @@ export function isConsidered(job: MovableJob, group: MovableGroup): boolean {
 function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacle | undefined {
   if (text !== undefined && !/^\d+$/.test(text)) return { code: "invalid-min-healthy" };
   const minHealthy = text === undefined ? undefined : Number(text);
-  return count > (minHealthy ?? DEFAULT_MIN_HEALTHY) ? undefined : { code: "group-too-small", count, minHealthy };
+  return count > (minHealthy ?? 1) ? undefined : { code: "group-too-small", count, minHealthy };
 }
 
 /** Returns how many other allocations must be healthy. A low ibrl_min_healthy has no effect while the group is large. */

@@ -134,13 +134,14 @@ export function rankBlocks(policy: string, options: BlockOptions = {}): string {
 
 /** Returns a comment with the keys that let a group of this size follow the ranks. Its lines fit a terminal of 80 columns. */
 export function followComment(count: number | undefined): string {
-  const lineFor = (healthy: number) => `${MIN_HEALTHY_META_KEY} = "${healthy}" in the group's meta block`;
-  const fits = (size: number) => (count ?? size) === size;
+  const forOne = [
+    `A group of one also needs ${MIN_HEALTHY_META_KEY} = "0" in the group's meta block,`,
+    "and is down during each move.",
+  ];
   return [
     `To let running allocations follow the ranks, add ${FOLLOW_META_KEY} = "true"`,
     "to the job's meta block.",
-    ...(fits(2) ? [`A group of two also needs ${lineFor(1)}.`] : []),
-    ...(fits(1) ? [`A group of one also needs ${lineFor(0)},`, "and is down during each move."] : []),
+    ...((count ?? 1) === 1 ? forOne : []),
     "Use the existing meta block if there is one, because Nomad refuses a second.",
   ]
     .join("\n")

@@ -8,7 +8,6 @@ import { LONGEST_MIN_HEALTHY_TIME_MS, MAX_COUNT, MINUTE_MS, SLOWEST_START_MS } f
 import type { ModelGroup } from "../model-nomad.js";
 import type { World } from "../world.js";
 import { evenerClients } from "./rebalancing.js";
-import { DEFAULT_MIN_HEALTHY } from "./safety.js";
 
 /** At worst, these waits follow one another after the last fault. */
 const RECOVERY_MS = {
@@ -74,7 +73,7 @@ export class Recovery {
 
   #isEven(group: ModelGroup): boolean {
     const { nomad } = this.world;
-    if (group.count <= (group.spec.minHealthy ?? DEFAULT_MIN_HEALTHY)) return true;
+    if (group.count <= (group.spec.minHealthy ?? 1)) return true;
     return nomad
       .live(group)
       .every(({ placed }) => evenerClients(nomad, group, placed.client, nomad.feasible(group)).length === 0);
@@ -159,7 +158,7 @@ export class Recovery {
 
 function follows({ spec, count }: ModelGroup): boolean {
   const lacksCheck = spec.checks === "none" && spec.hasProxy && count > 1;
-  return spec.job.followsRanks && !spec.hasNoPolicy && !lacksCheck && count > (spec.minHealthy ?? DEFAULT_MIN_HEALTHY);
+  return spec.job.followsRanks && !spec.hasNoPolicy && !lacksCheck && count > (spec.minHealthy ?? 1);
 }
 
 function isSpread({ spec, count }: ModelGroup): boolean {

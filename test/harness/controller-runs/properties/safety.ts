@@ -6,7 +6,6 @@ import { type Allocation, CHECK_INTERVAL_MS } from "../allocation.js";
 import { isWorker, servesCallers } from "../registry.js";
 import type { World } from "../world.js";
 
-export const DEFAULT_MIN_HEALTHY = 2;
 /** The leader cannot know of a newer change: a check must run first, and a reading can be five seconds old. */
 export const UNNOTICED_MS = CHECK_INTERVAL_MS + 5_000;
 
@@ -58,7 +57,7 @@ export class Safety {
     const others = this.world.nomad.allocations
       .filter((one) => one.placed.group === group && one !== allocation)
       .filter((one) => !earlier.some((stop) => stop.allocation === one));
-    const needed = group.minHealthy ?? DEFAULT_MIN_HEALTHY;
+    const needed = group.minHealthy ?? (group.count === 2 ? 1 : 2);
     const healthy = others.filter(({ lastHealthyAtMs }) => isRecent(lastHealthyAtMs)).length;
     if (healthy < needed) return `leaves ${healthy} healthy, instead of ${needed}`;
     if (isWorker(allocation)) return undefined;

@@ -221,12 +221,6 @@ describe("jobExplanationText", () => {
 
   test.each<{ reason: string; onNodes: number[]; group: object; followsRanks: boolean }>([
     {
-      reason: 'A move would leave only one healthy allocation. To accept that, add ibrl_min_healthy = "1"',
-      onNodes: [1, 4],
-      group: {},
-      followsRanks: true,
-    },
-    {
       reason: 'A single allocation is down during a move. To accept that, add ibrl_min_healthy = "0"',
       onNodes: [4],
       group: {},

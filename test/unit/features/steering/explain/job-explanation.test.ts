@@ -309,7 +309,12 @@ describe("both forms of cluster explain, before a failover", () => {
   const Templates = [{ EmbeddedTmpl: '{{ service "api" }}', ChangeMode: "restart" }];
   const web = { Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...served("consul") };
   test.each<Partial<Setting> & { follows: string; says: string }>([
-    { group: { Count: 2 }, onNodes: [1, 2], follows: "no", says: 'add ibrl_min_healthy = "1"' },
+    {
+      group: { Count: 2, Meta: { ibrl_min_healthy: "2" } },
+      onNodes: [1, 2],
+      follows: "no",
+      says: "must exceed its ibrl_min_healthy",
+    },
     { group: { Count: 1 }, onNodes: [], follows: "no", says: 'add ibrl_min_healthy = "0"' },
     { group: { Volumes: { logs: { Type: "host", Source: "logs" } } }, follows: "no", says: 'host volume "logs"' },
     { group: { ...served("consul"), Tasks: [{ Templates }] }, follows: "no", says: "lists its own service" },

@@ -41,26 +41,32 @@ async function expectToLeaveOnlyFaultyNodes(setup: Setup, reason: RegExp): Promi
 
 describe("a group with services", () => {
   const NO_DELAY = { ShutdownDelay: null };
+  const startBothTasks = (model: EligibilityModel) => {
+    const TaskStates = Object.fromEntries(
+      ["main", "proxy"].map((name) => [name, { State: "running", Restarts: 0, StartedAt: "2026-01-01T00:00:00Z" }]),
+    );
+    for (const one of model.jobs.get("cart")!.allocations) one.fields = { TaskStates };
+  };
 
   test.each([
     { group: { Services: [{ Name: "web" }] }, remedy: /Add a check/ },
     { group: NO_DELAY, remedy: /"web" has no effective .* to the group\.$/ },
     { group: { ...NO_DELAY, Tasks: [main(), { ...PROXY, ...DELAY }] }, remedy: /to the group\.$/ },
+    { group: { ...NO_DELAY, Tasks: [main({ Leader: true }), { Name: "proxy", ...DELAY }] }, remedy: /to the group\.$/ },
     { group: { Services: null, Tasks: [main(SERVICE)] }, remedy: /to the task "main"/ },
   ])("leaves only a faulty node, and is told $remedy (case %#)", async ({ group, remedy }) => {
-    const prepare = (model: EligibilityModel) => {
-      const TaskStates = Object.fromEntries(
-        ["main", "proxy"].map((name) => [name, { State: "running", Restarts: 0, StartedAt: "2026-01-01T00:00:00Z" }]),
-      );
-      for (const one of model.jobs.get("cart")!.allocations) one.fields = { TaskStates };
-    };
-    await expectToLeaveOnlyFaultyNodes({ group, prepare }, remedy);
+    await expectToLeaveOnlyFaultyNodes({ group, prepare: startBothTasks }, remedy);
   });
 
   test.each<Setup & { title: string }>([
     { title: "a check and the group's delay" },
     { title: "a delay in each main task", group: { ...NO_DELAY, Tasks: [main(DELAY)] } },
     { title: "a service and a delay in its task", group: { Services: null, Tasks: [main({ ...SERVICE, ...DELAY })] } },
+    {
+      title: "a delay in only the leader task",
+      group: { ...NO_DELAY, Tasks: [main({ Leader: true, ...DELAY }), { Name: "proxy" }] },
+      prepare: startBothTasks,
+    },
     { title: "no service", group: { ...NO_DELAY, Services: null } },
     {
       title: "one allocation, and neither a check nor a delay",
@@ -69,6 +75,24 @@ describe("a group with services", () => {
     },
   ])("follows with $title", async (setup) => {
     expect(await outcome(setup)).toBe("moves");
+  });
+});
+
+describe.each(["rank", "fault", "ineligible"] as const)("a pair with the motive %s", (motive) => {
+  const pair = { motive, onNodes: [1, 3] };
+
+  test("moves while its other allocation is healthy", async () => {
+    expect(await outcome(pair)).toBe("moves");
+    const prepare = (model: EligibilityModel) => (model.jobs.get("cart")!.allocations[0]!.isHealthy = false);
+    expect(await outcome({ ...pair, prepare })).toMatch(/waits until the group is healthy/);
+  });
+
+  test.each(["2", "both"])("stays if its ibrl_min_healthy is %s", async (minimum) => {
+    expect(await outcome({ ...pair, group: { Meta: { ibrl_min_healthy: minimum } } })).not.toBe("moves");
+  });
+
+  test("differs from a group of one, which stays", async () => {
+    expect(await outcome({ motive, onNodes: [3] })).not.toBe("moves");
   });
 });
 
@@ -175,11 +199,16 @@ describe("a job whose update has failed", () => {
 
 describe("a group that does not even leave a faulty node", () => {
   const VOLUME = { Volumes: { spool: { Type: "host" } } };
+  const mounting = (...areReadOnly: boolean[]) => ({
+    ...VOLUME,
+    Tasks: [main({ VolumeMounts: areReadOnly.map((ReadOnly) => ({ Volume: "spool", ReadOnly })) })],
+  });
 
   test.each([
     { group: { Disconnect: { Replace: false } }, reason: /replace = false, and two copies could run/ },
     { group: { PreventRescheduleOnLost: true }, reason: /two copies could run/ },
     { group: VOLUME, reason: /"spool" would stay behind.* ibrl_leave_data/ },
+    { group: mounting(true, false), reason: /"spool" would stay behind/ },
     { group: { Tasks: [main({ Config: { volumes: ["/srv/mail:/mail"] } })] }, reason: /"\/srv\/mail" would stay/ },
   ])("is told $reason", async ({ group, reason }) => {
     expect(await outcome({ group, motive: "ineligible" })).toMatch(reason);
@@ -187,10 +216,12 @@ describe("a group that does not even leave a faulty node", () => {
     expect(await outcome({ group })).not.toBe("moves");
   });
 
-  test.each([{ Disconnect: { Replace: true } }, { ...VOLUME, Meta: { ibrl_leave_data: "true" } }])(
-    "leaves it with %j",
-    async (group) => {
-      expect(await outcome({ group, motive: "ineligible" })).toBe("moves");
-    },
-  );
+  test.each([
+    { Disconnect: { Replace: true } },
+    { ...VOLUME, Meta: { ibrl_leave_data: "true" } },
+    { Volumes: { certificates: { Type: "host", ReadOnly: true } } },
+    mounting(true, true),
+  ])("leaves it with %j", async (group) => {
+    expect(await outcome({ group, motive: "ineligible" })).toBe("moves");
+  });
 });

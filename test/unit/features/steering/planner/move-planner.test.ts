@@ -147,7 +147,7 @@ describe("MovePlanner", () => {
   test.each<{ title: string; ranks: Rank[]; onNodes: number[]; group: object; codes: string[] }>([
     { title: "on a node without data", ranks: [1, 1, 5], onNodes: [1, 2, 3], group: {}, codes: [] },
     { title: "if every node is refused", ranks: [9, 9, 9], onNodes: [1, 2, 3], group: {}, codes: [] },
-    { title: "of a group of two", ranks: [1, 1, 3], onNodes: [2, 3], group: {}, codes: [] },
+    { title: "of a group of one", ranks: [1, 1, 3], onNodes: [3], group: {}, codes: [] },
     {
       title: "with a host volume",
       ranks: [1, 1, 3],

@@ -54,9 +54,9 @@ describe("escapeForTemplatefile", () => {
 
 describe("followComment", () => {
   test.each([
-    { count: undefined, minimums: ["1", "0"] },
+    { count: undefined, minimums: ["0"] },
     { count: 1, minimums: ["0"] },
-    { count: 2, minimums: ["1"] },
+    { count: 2, minimums: [] },
     { count: 3, minimums: [] },
   ])("names for a count of $count the minimums $minimums", ({ count, minimums }) => {
     const named = [...followComment(count).matchAll(/^# .*ibrl_min_healthy = "(\d)"/gm)];
