@@ -26,6 +26,7 @@ export default class Controller extends BaseCommand {
   static mainFlags: readonly SettingName[] = [
     "nomad-policies",
     "nomad-eligibility",
+    "rebalance",
     "consul-http-addr",
     "consul-token-file",
     "nomad-addr",

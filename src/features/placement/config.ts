@@ -1,4 +1,5 @@
 /** Checks the settings of placement, and reads the files that they name. */
+import { SELECTION_ENTRY_RULE } from "../../agents/nomad/steering/selection.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
@@ -20,6 +21,7 @@ export function loadPlacementConfig(
   runtime: Runtime,
 ): PlacementConfig {
   checkRankedNames(settings.rankedPolicies);
+  checkSelection(settings.selection);
   const metrics = createPlacementMetrics(runtime.metrics.registry);
   const clusterPolicy = readClusterPolicy(settings.clusterPolicy, metrics.wasmObserver, (hash) =>
     wasLastClusterPolicy(stateDir, hash),
@@ -36,4 +38,17 @@ export function checkRankedNames(entries: readonly string[]): void {
       `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name, ` +
         "or a prefix followed by *",
     );
+}
+
+/** Throws SettingsError for an entry of --rebalance or --rebalance-except that has the wrong form. */
+export function checkSelection({ include, except }: PlacementSettings["selection"]): void {
+  for (const [flag, entries] of Object.entries({ "--rebalance": include, "--rebalance-except": except })) {
+    const invalid = entries.find((entry) => !SELECTION_ENTRY_RULE.test(entry));
+    if (invalid !== undefined)
+      throw new SettingsError(
+        flag,
+        `${JSON.stringify(invalid)} is not NAMESPACE or NAMESPACE/JOB. A namespace has only letters, digits and dashes, ` +
+          "and * stands for any text, as in shop/web-*",
+      );
+  }
 }

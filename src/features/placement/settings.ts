@@ -15,7 +15,7 @@ export const PLACEMENT_SETTINGS = [
     "enable-placement",
     "boolean",
     "Let this sidecar start, stop and move workloads through Nomad, as a controller does. " +
-      "A sidecar ignores --nomad-policies and --nomad-eligibility without this setting. " +
+      "A sidecar ignores --nomad-policies, --nomad-eligibility and --rebalance without this setting. " +
       "The sidecar's Nomad token then needs the permission submit-job, unless each caller sends its own Nomad " +
       "token.",
     { default: "false" },
@@ -43,6 +43,17 @@ export const PLACEMENT_SETTINGS = [
     "Time after which an allocation is moved off a node with a clearly worse rank, if its job has ibrl_follow_ranks " +
       "in its meta, or to rebalance its job. Default after a database's failover: 1m, for groups of two or more. Default for a flapping database: 20m.",
     { default: "5m", min: 10_000, max: 604_800_000 },
+  ),
+  placementSetting(
+    "rebalance",
+    "list",
+    "Jobs that the placement leader spreads out again after an outage or a drain, without any change to them. " +
+      "Write NAMESPACE or NAMESPACE/JOB, with * as a wildcard. A job's own ibrl_rebalance wins over this setting.",
+  ),
+  placementSetting(
+    "rebalance-except",
+    "list",
+    "Jobs that are never rebalanced, even if they have ibrl_rebalance in their meta. Write them as for --rebalance.",
   ),
   placementSetting(
     "job-drivers",
@@ -86,6 +97,10 @@ export function placementSettings(values: SettingValues<(typeof PLACEMENT_SETTIN
     placer: values.isOn("enable-placement"),
     eligibility: values.text("nomad-eligibility") as "off" | "dry-run" | "on",
     rankedPolicies: [...new Set(values.list("nomad-policies"))],
+    selection: {
+      include: [...new Set(values.list("rebalance"))],
+      except: [...new Set(values.list("rebalance-except"))],
+    },
     followDelays: {
       usualMs: followAfterMs,
       afterFailoverMs: values.defaults.has("nomad-follow-after") ? FOLLOW_AFTER_FAILOVER_MS : followAfterMs,

@@ -21,6 +21,18 @@ export const MAY_RESTART_META_KEY = "ibrl_may_restart";
 
 export type MoveMode = "true" | typeof DRY_RUN;
 
+/** What the owner's selection (selection.ts) says about a job or a group, whatever their own keys say. */
+export type SelectionVerdict = (typeof SELECTION_VERDICTS)[number];
+export const SELECTION_VERDICTS = [
+  "selected",
+  "unmatched", // No entry of --rebalance matches the job.
+  "excepted", // An entry of --rebalance-except does.
+  "ibrl-job", // The job is one of the install's, or a spawned workload.
+  "policy-target", // A service of the group is a policy's target.
+  "static-port", // Only a namespace or a wildcard matches the job, and the group has a static port.
+  "no-check", // Only a namespace or a wildcard matches the job, and the group has no health check.
+] as const;
+
 /** Nomad's filter for the jobs that might follow the ranks or be rebalanced. */
 export const HAS_MOVE_MODE = `"${FOLLOW_META_KEY}" in Meta or "${REBALANCE_META_KEY}" in Meta`;
 
@@ -28,22 +40,31 @@ const meta = json.property("Meta", stringMap);
 
 /**
  * Reads the keys for a group, or without one for the job as a whole. Nomad's list of jobs shows only a job's own `meta`,
- * so the job must opt in. A group opts out again with any other value than "true". A dry run of
+ * so the job must opt in, or be selected. A group opts out again with any other value than "true". A dry run of
  * either the job or the group wins over "true".
  */
-export function readMoveKeys(job: json.JsonObject, group: json.JsonObject = {}) {
+export function readMoveKeys(
+  job: json.JsonObject,
+  group: json.JsonObject = {},
+  selection: SelectionVerdict = "unmatched",
+) {
   const ofJob = meta.read(job);
   const ofGroup = meta.read(group);
   const isTrue = (key: string) => (ofGroup.get(key) ?? ofJob.get(key)) === "true";
   const hasOptedIn = (key: string) => ofJob.get(key) === "true" && isTrue(key);
   const followMode = modeOf(ofJob.get(FOLLOW_META_KEY), ofGroup.get(FOLLOW_META_KEY));
+  // The selection only stands in for absent keys, so a job that has turned following off is not rebalanced either.
+  const selectedMode = selection === "selected" ? "true" : undefined;
+  const impliedMode = modeOf(ofJob.get(FOLLOW_META_KEY) ?? selectedMode, ofGroup.get(FOLLOW_META_KEY));
+  const rebalanceMode = modeOf(ofJob.get(REBALANCE_META_KEY) ?? impliedMode, ofGroup.get(REBALANCE_META_KEY));
   const crossing = [ofJob, ofGroup].flatMap((level) => level.get(CROSS_DATACENTERS_META_KEY) ?? []);
   return {
     followsRanks: followMode === "true",
     /** True if moves for a rank are only recorded. `followsRanks` is then false. */
     isDryRun: followMode === DRY_RUN,
-    /** Without the key, the mode is that of following. */
-    rebalanceMode: modeOf(ofJob.get(REBALANCE_META_KEY) ?? followMode, ofGroup.get(REBALANCE_META_KEY)),
+    selection,
+    /** Without the key, the mode is that of following, and without either key that of the selection. */
+    rebalanceMode: selection === "excepted" ? undefined : rebalanceMode,
     hasRebalanceKey: ofJob.has(REBALANCE_META_KEY) || ofGroup.has(REBALANCE_META_KEY),
     leavesBadHosts: hasOptedIn(LEAVE_BAD_HOSTS_META_KEY),
     /** True if the group may cross datacenters even for a policy without a target. */

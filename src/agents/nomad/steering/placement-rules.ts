@@ -1,6 +1,7 @@
 /** Decodes the blocks with which a job says where its allocations go, and the values of a client that they refer to. */
 import { createHash } from "node:crypto";
 import * as json from "../../../base/json/json-fields.js";
+import { matchesWildcard } from "../../../base/text/wildcard.js";
 import { constraintFields, stringMap } from "../decode.js";
 
 export const isDistinctProperty = ({ Operand }: json.JsonObject): boolean => Operand === "distinct_property";
@@ -41,6 +42,20 @@ export function decodePlacementRules(group: json.JsonObject, job: json.JsonObjec
   };
 }
 
+const reservedPorts = json.arrayOrEmpty(
+  json.property("ReservedPorts", json.arrayOrEmpty(json.property("Value", json.count))),
+);
+const networks = json.object({
+  ofGroup: json.at("Networks", reservedPorts),
+  // Older job files declare the network in a task's resources.
+  ofTasks: json.at("Tasks", json.arrayOrEmpty(json.property("Resources.Networks", reservedPorts))),
+});
+
+export function staticPortsOf(group: json.JsonObject): number[] {
+  const { ofGroup, ofTasks } = networks.read(group);
+  return [ofGroup, ...ofTasks].flat(2);
+}
+
 /** Returns a client's values by the names that job files use, such as `${meta.zone}`. */
 export function decodeClientProperties(node: json.JsonObject): ReadonlyMap<string, string> {
   const { ID, Name, Datacenter, NodeClass, NodePool } = node;
@@ -62,17 +77,7 @@ export function decodeClientProperties(node: json.JsonObject): ReadonlyMap<strin
   );
 }
 
-/** Returns true if a job with these `datacenters` may run in this one. Nomad's only wildcard is `*`. */
+/** Returns true if a job with these `datacenters` may run in this one. */
 export function allowsDatacenter(patterns: readonly string[], datacenter: string): boolean {
-  return patterns.some((pattern) => {
-    const [first = "", ...middle] = pattern.split("*");
-    const last = middle.pop();
-    if (last === undefined || !datacenter.startsWith(first)) return pattern === datacenter;
-    let rest = datacenter.slice(first.length);
-    for (const part of middle) {
-      if (!rest.includes(part)) return false;
-      rest = rest.slice(rest.indexOf(part) + part.length);
-    }
-    return rest.endsWith(last);
-  });
+  return patterns.some((pattern) => matchesWildcard(pattern, datacenter));
 }

@@ -2,6 +2,7 @@
  * Declares what the leader says about itself in the value of its lock. A controller signs no record and Prometheus does
  * not scrape it, so commands and the watchdog read this report.
  */
+import { NO_SELECTION, type Selection, selectionField } from "../../../agents/nomad/steering/selection.js";
 import * as json from "../../../base/json/json-fields.js";
 import { MAX_DOWN_WORKLOADS } from "../../../beacon/records/codecs/state-codec.js";
 
@@ -32,6 +33,8 @@ export interface LeaderReport {
   staying?: readonly { reason: string; count: number }[] | undefined;
   /** The tested namespaces, among those with jobs that follow their ranks. */
   namespaces?: readonly NamespacePermission[] | undefined;
+  /** The jobs that the leader rebalances without a key. */
+  selection?: Selection | undefined;
 }
 
 /** Each reason becomes a series of a gauge. */
@@ -48,9 +51,15 @@ const leaderReport = json.object({
   namespaces: json.lenient(
     json.array(json.object({ name: json.text, refusal: json.textOrAbsent, permission: json.textOrAbsent })),
   ),
+  selection: json.lenient(selectionField),
 });
 
 /** The lock is not signed, and can hold anything. An invalid field is left out. */
 export function parseLeaderReport(lockValue: Uint8Array | undefined): LeaderReport {
   return json.parse(lockValue, leaderReport) ?? {};
+}
+
+/** Returns the selection that is in force. Nothing is selected without a leader, or under one of release 0.14. */
+export function parseSelection(lockValue: Uint8Array | undefined): Selection {
+  return parseLeaderReport(lockValue).selection ?? NO_SELECTION;
 }

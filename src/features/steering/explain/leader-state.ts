@@ -1,7 +1,7 @@
 /** Takes from the leader's lock, its ledger and the pause what the explanation of a job needs. It is pure. */
 import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
 import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
-import { parseLeaderReport } from "../../placement/leader/leader-report.js";
+import { parseLeaderReport, parseSelection } from "../../placement/leader/leader-report.js";
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
@@ -31,7 +31,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     currentPolicies: policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem),
     rankedNames: lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy),
   };
-  return { statusOf, ledger, inputs };
+  return { statusOf, ledger, inputs, selection: parseSelection(lock?.value) };
 }
 
 export function movesIn(ledger: Ledger | undefined): AllocationMove[] {

@@ -19,6 +19,8 @@ import type { ClusterPolicy } from "../../placement/policies/cluster-policy.js";
 import { HostKeeper } from "../hosts/host-keeper.js";
 import type { SteeringMetrics } from "../metrics.js";
 import { PlacementError } from "../../placement/placement-error.js";
+import { parseSelector } from "../../../policy/file/service-selector.js";
+import { selectorsOf } from "../../placement/targets/target.js";
 import { DnsNames, type Resolve } from "../../placement/targets/ways/dns-name.js";
 import { type ClientMetadata, type MetadataChange, WRITE_VISIBLE_AFTER_MS } from "./client-metadata.js";
 import type { FailingClients } from "./failing-clients.js";
@@ -95,6 +97,8 @@ export class RankKeeper {
   readonly #ranks = new Map<string, PolicyRanks>();
   /** The policies that the last round found neither stored nor shipped. */
   readonly #missing = new Set<string>();
+  /** The services that each policy named as targets when it was last read. A failed round does not change them. */
+  readonly #targetServices = new Map<string, string[]>();
   readonly #dns: DnsNames;
   #view: Pick<RoundView, "atMs" | "clients" | "sites" | "loans"> | undefined;
   /** The holds that kept changes of the last round waiting. */
@@ -154,6 +158,12 @@ export class RankKeeper {
   /** Returns undefined if the last round could not read the policy, or find its target. */
   targetOf(policy: string): TargetState | undefined {
     return this.#ranks.get(policy)?.target(this.deps.clock.monoMs());
+  }
+
+  /** Returns the names of the services that are the target of a ranked policy, whether or not they can be found. */
+  targetServices(): string[] {
+    const names = this.#term?.names ?? [];
+    return [...new Set(names.flatMap((name) => this.#targetServices.get(name) ?? []))].sort();
   }
 
   /** Returns true while Nomad shows outdated ranks because of the rate limit. */
@@ -313,6 +323,10 @@ export class RankKeeper {
     try {
       if (clusterPolicy?.fault !== undefined) throw new PlacementError("invalid", clusterPolicy.fault);
       const policies = { cluster: clusterPolicy?.evaluator, spawn: await this.deps.policies.open(policy, { signal }) };
+      this.#targetServices.set(
+        policy,
+        selectorsOf(policies).map((selector) => parseSelector(selector).service),
+      );
       const ranks =
         this.#ranks.get(policy) ?? new PolicyRanks(policy, { dns: this.#dns, ...this.deps }, history.of(policy));
       const status = await ranks.update(policies, view, signal);
