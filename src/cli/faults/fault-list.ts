@@ -4,6 +4,7 @@
  */
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
+import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { isInterruption, type PresentFault } from "../../beacon/diagnosis/summary/faults.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
@@ -53,6 +54,20 @@ function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[]
 /** The incident's figures apply unless the fault has changed its kind. */
 function withSizeOf({ finding: { kind, worst, shareRatio } }: Incident, present: Finding): Finding {
   return kind === present.kind ? { ...present, ...omitUndefined({ worst, shareRatio }) } : present;
+}
+
+/**
+ * Returns the worst link of the incident's fault, if that is worse now than the incident's worst figure. That figure
+ * lags, because it is a median over two minutes, and a view then shows the present one in its place.
+ */
+export function presentIfWorse(incident: Incident | undefined, { faults }: ClusterHealth): LinkIssue | undefined {
+  const recorded = incident?.finding.worst;
+  if (incident === undefined || incident.untilMs !== undefined || recorded === undefined) return undefined;
+  const present = faults.find((fault) => relationOf(fault, incident) === "same")?.finding.worst;
+  const sizeOf = (issue: LinkIssue) =>
+    KINDS[issue.kind].sizeOf?.({ ...issue, lossRatio: issue.oneWayLossRatio ?? issue.lossRatio }) ?? 0;
+  const isWorse = present?.kind === recorded.kind && sizeOf(present) > sizeOf(recorded);
+  return isWorse && linkIssueText(present) !== linkIssueText(recorded) ? present : undefined;
 }
 
 /**

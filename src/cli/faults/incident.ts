@@ -1,6 +1,7 @@
 /** Formats one incident for `cluster faults --id`. */
 import { causesText } from "../../beacon/diagnosis/causes/words.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
+import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import {
   aboutText,
   adviceText,
@@ -15,6 +16,7 @@ import type { Signed } from "../../beacon/records/envelope.js";
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import type { IncidentRecord } from "../../features/incidents/store/documents.js";
 import { printable } from "../terminal/printable.js";
+import { presentIfWorse } from "./fault-list.js";
 
 export interface IncidentSigner {
   node: string;
@@ -33,9 +35,16 @@ export function signerOf(
   return { node: record.node, beaconId, isTrusted: isKnown && keys.includes(key.hex) };
 }
 
-export function incidentLines(incident: Incident, signer: IncidentSigner, timeText: (ms: number) => string): string[] {
+export function incidentLines(
+  incident: Incident,
+  signer: IncidentSigner,
+  verdict: ClusterHealth,
+  timeText: (ms: number) => string,
+): string[] {
   const { id, finding, condition, sinceMs, untilMs, partOf, silence } = incident;
-  const { level, links, worst } = finding;
+  const { level, links } = finding;
+  const present = presentIfWorse(incident, verdict);
+  const worst = present ?? finding.worst;
   const isOngoing = untilMs === undefined;
   const rows = {
     Level: isOngoing && incident.level !== level ? `${incident.level}, was ${level}` : level,
@@ -43,7 +52,7 @@ export function incidentLines(incident: Incident, signer: IncidentSigner, timeTe
     Until: isOngoing ? "now" : aboutText(finding) + timeText(untilMs),
     Returns: returnsText({ ...incident, kind: finding.kind }, Date.now()),
     Links: links === 0 ? undefined : String(links),
-    Worst: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
+    [present ? "Now" : "Worst"]: worst && `${linkNameText(worst)}, ${linkIssueText(worst)}`,
     Zone: incident.lostZone && `All of ${labelText("zone", incident.lostZone)} failed.`,
     Service: serviceText(incident),
     Silence: silence && silenceText(silence),

@@ -17,6 +17,7 @@ import { formatTimeSpan } from "../../base/text/time-text.js";
 import type { DependencyOutage, NodeView } from "../../beacon/trust/node-view.js";
 import { formatIsoTime, pluralize } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
+import { presentIfWorse } from "./fault-list.js";
 import { consulAdvice } from "./outages.js";
 import { outageText } from "./problems.js";
 import { statusLineOf } from "./status-line.js";
@@ -120,14 +121,15 @@ function outageRows(outage: DependencyOutage, { nodes, nowMs }: ReportInputs): R
 }
 
 function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInputs): Rows {
-  const { finding, condition } = fault;
-  const { kind, scope, worst, hint, traces = [] } = finding;
   const incident = "id" in fault ? fault : undefined;
+  const present = presentIfWorse(incident, verdict);
+  const finding = present === undefined ? fault.finding : { ...fault.finding, worst: present };
+  const { kind, scope, worst, hint, traces = [] } = finding;
   const named = (node: string): string => namedNode(nodes, node);
   const isOfAgent =
     hint?.type === "clock" ||
     (hint?.type === "agent" && hint.cause !== "replaced") ||
-    ["agent-down", "gossip-lost", "sidecar-down"].includes(condition ?? "");
+    ["agent-down", "gossip-lost", "sidecar-down"].includes(fault.condition ?? "");
   const { seen, ruledOut } = (isOfAgent || hint?.type === "target-host" ? undefined : EXPLANATIONS[kind]) ?? {};
   const link = worst && `between ${named(worst.from.name)} and ${named(worst.to.name)}`;
   return {
@@ -135,9 +137,9 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
     Where: [whereText(finding, named), lastRoutersText(finding)],
     When: [whenText(incident ?? finding, aboutText(finding), nowMs)],
     Measured: [
-      worst && `${incident === undefined ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
+      worst && `${incident === undefined || present ? "Now" : "At worst"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
-      incident && worst?.kind === "loss" && lossBasisText(incident),
+      incident && !present && worst?.kind === "loss" && lossBasisText(incident),
       worst?.kind === "some-paths" && "The percentage of affected flows is a rough estimate, based on a sample.",
       causeWordsOf(finding)?.proof,
       hint?.type === "server" && `A TCP connection to ${endpointText(hint)} ${tcpFailureText(hint.failure)}.`,

@@ -1,6 +1,7 @@
 import { Args, Flags } from "@oclif/core";
 import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
-import { INCIDENT_ID_RULE, KEEP_MS } from "../../beacon/incidents/incident.js";
+import { linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { INCIDENT_ID_RULE, type Incident, KEEP_MS } from "../../beacon/incidents/incident.js";
 import { returnsText } from "../../beacon/incidents/wording.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { CommandError } from "../../cli/command/command-error.js";
@@ -15,7 +16,13 @@ import { type Columns, layOutTable, type TableOptions, renderTableWithNotes } fr
 import { printable } from "../../cli/terminal/printable.js";
 import { formatIsoTime } from "../../cli/terminal/format-values.js";
 import { incidentLines, signerOf } from "../../cli/faults/incident.js";
-import { listedFault, involvesNode, listFaults, type ListedFault } from "../../cli/faults/fault-list.js";
+import {
+  listedFault,
+  involvesNode,
+  listFaults,
+  type ListedFault,
+  presentIfWorse,
+} from "../../cli/faults/fault-list.js";
 import { documentHeader } from "../../cli/faults/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/faults/eligibility-actions.js";
 import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
@@ -102,7 +109,10 @@ export default class ClusterFaults extends ReadingCommand {
         },
         text: (nodes, options) => {
           const { faults, actions: done } = select(nodes, options.verdict);
-          const first = faults.length === 0 ? `${noFaultText()}${justStartedText(nodes)}` : faultTable(faults, options);
+          const first =
+            faults.length === 0
+              ? `${noFaultText()}${justStartedText(nodes)}`
+              : faultTable(faults, stored?.incidents ?? [], options);
           // During a Consul outage the status line already explains why the read failed.
           const problem = options.verdict.silent.length === 0 ? actions.problem : undefined;
           const second = done?.length ? actionTable(done, chooseTimeFormatter(options), options) : problem;
@@ -141,7 +151,7 @@ export default class ClusterFaults extends ReadingCommand {
           const timeText = chooseTimeFormatter(options);
           const actions = incident.actions.toReversed();
           const table = actions.length === 0 ? [] : ["", actionTable(actions, timeText, options)];
-          return [...incidentLines(incident, signer, timeText), ...table].join("\n");
+          return [...incidentLines(incident, signer, options.verdict, timeText), ...table].join("\n");
         },
         document: (nodes, silent) => {
           const { incident, signer } = find(nodes);
@@ -188,7 +198,18 @@ function chooseTimeFormatter({ columns }: TableOptions): (ms: number) => string 
   return (ms) => (columns === Infinity ? formatIsoTime(ms) : formatUtcTime(ms, Date.now()));
 }
 
-function faultTable(faults: readonly ListedFault[], options: TableOptions): string {
+function faultTable(
+  faults: readonly ListedFault[],
+  incidents: readonly Incident[],
+  options: TableOptions & { verdict: ClusterHealth },
+): string {
+  const worstCell = ({ id, worst }: ListedFault): string => {
+    const present = presentIfWorse(
+      incidents.find((one) => one.id === id),
+      options.verdict,
+    );
+    return present === undefined ? worst || "-" : `now ${linkIssueText(present)}`;
+  };
   const timeText = chooseTimeFormatter(options);
   // A program may be parsing the times in a pipe.
   const about = ({ approximate }: ListedFault): string => (approximate && options.columns !== Infinity ? "about " : "");
@@ -216,7 +237,7 @@ function faultTable(faults: readonly ListedFault[], options: TableOptions): stri
       cell: faultCell,
       color: (_, { silence }) => (silence ? 90 : undefined),
     },
-    worst: { isLeftAligned: true, shrinkOrder: 1, cell: ({ worst }) => worst || "-" },
+    worst: { isLeftAligned: true, shrinkOrder: 1, cell: worstCell },
     id: { isLeftAligned: true, cell: ({ id }) => id ?? undefined },
   };
   return renderTableWithNotes(layOutTable(columns, faults, options));

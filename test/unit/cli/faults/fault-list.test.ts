@@ -1,7 +1,7 @@
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
-import { listFaults, withIncidentTimes } from "../../../../src/cli/faults/fault-list.js";
+import { listFaults, presentIfWorse, withIncidentTimes } from "../../../../src/cli/faults/fault-list.js";
 import { topText } from "../../../../src/cli/listings/top.js";
 import { at, down, ended, fault } from "../../features/incidents/some-faults.js";
 
@@ -49,6 +49,28 @@ describe("listFaults", () => {
     expect(listFaults(verdictWith({ ended: [past(["a"], "loss", 0, 540)] }), stored)).toMatchObject([
       { id: "3f9a1c07", untilMs: at(540), text: "a lost packets for 9 min." },
     ]);
+  });
+});
+
+describe("presentIfWorse", () => {
+  const recorded = fault(["a"], 0, { lossRatio: 0.2 });
+
+  test.each([
+    { node: "a", lossRatio: 0.25, shown: 0.25 },
+    { node: "a", lossRatio: 0.201, shown: undefined },
+    { node: "a", lossRatio: 0.15, shown: undefined },
+    { node: "b", lossRatio: 0.25, shown: undefined },
+  ])(
+    "returns $shown for an incident of a with 20 % loss, if $node now loses $lossRatio",
+    ({ node, lossRatio, shown }) => {
+      const verdict = verdictWith({ faults: [fault([node], 0, { lossRatio })] });
+      expect(presentIfWorse(incident(recorded), verdict)?.lossRatio).toBe(shown);
+    },
+  );
+
+  test("keeps the figure of an incident that has ended", () => {
+    const verdict = verdictWith({ faults: [fault(["a"], 500, { lossRatio: 0.5 })] });
+    expect(presentIfWorse(incident(recorded, { untilMs: at(100) }), verdict)).toBeUndefined();
   });
 });
 
