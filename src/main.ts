@@ -102,6 +102,6 @@ export function createPlacementFeatures(core: Core, config: PlacementConfig): Fe
     removePolicy: (...request) => steering.removePolicy(...request),
   });
   const pinnedWorkloads = createPinnedWorkloads(core, placement);
-  const steering: Steering = createSteering(core, placement);
+  const steering: Steering = createSteering(core, placement, (signal) => pinnedWorkloads.rooms({ signal }));
   return [placement.feature, pinnedWorkloads, steering];
 }

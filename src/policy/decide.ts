@@ -11,7 +11,12 @@ import { defaultPolicy } from "./default-policy.js";
 import { worseStatuses } from "./evaluate/apply-rules.js";
 import type { Candidate } from "./evaluate/candidate.js";
 import { CandidateTable } from "./evaluate/candidate-table.js";
-import { buildCandidates, areReputationsPending, type CandidateContext } from "./evaluate/candidates.js";
+import {
+  buildCandidates,
+  areReputationsPending,
+  type CandidateContext,
+  type NodeAvailability,
+} from "./evaluate/candidates.js";
 import {
   type Evaluation,
   type Evaluator,
@@ -286,4 +291,17 @@ export async function decideAmong(
     bestValues: recorded?.bestValues,
   });
   return new Decision(table, applied, ranking, request, nowMs);
+}
+
+/** Decides as a spawn would. If no node is known to be usable, as without Nomad, all nodes are candidates. */
+export function decideAmongAvailable(input: DecideInput, known: readonly NodeAvailability[]): Promise<Decision> {
+  const usable = known.filter(({ problem }) => problem === undefined);
+  if (usable.length === 0) return decide(input);
+  const loads = new Map(usable.map(({ node, load }) => [node, load]));
+  const federated = input.acceptsFederated ? input.nodes.filter(({ trust }) => trust === "federated") : [];
+  const among = new Set([...loads.keys(), ...federated.map(({ name }) => name)]);
+  const leftOut = known.flatMap(({ node, problem: reason }) =>
+    reason === undefined || among.has(node) ? [] : [{ node, reason }],
+  );
+  return decide({ ...input, request: { ...input.request, leftOut }, loads, among });
 }

@@ -208,6 +208,7 @@ export async function servePage(first: ShownCluster, speed = 1) {
           services: async () => new Map(),
           stored: storedRecordsInConsul(new KvStore()),
           clientRanks: async () => [],
+          availability: async () => [],
         }),
       },
       {

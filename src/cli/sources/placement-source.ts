@@ -4,8 +4,8 @@
  */
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
-import type { NomadUserJobs } from "../../agents/nomad/user-jobs.js";
 import type { CallOptions } from "../../api/client/grpc-call.js";
+import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { StoredDocument, StoredRecords } from "../../features/placement/stored-records.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
 import type { NodeAvailability } from "../../policy/evaluate/candidates.js";
@@ -23,8 +23,8 @@ export interface PlacementReader {
    * undefined with --consul. Rejects with ApiError, also if Nomad is unreachable.
    */
   workloads(id?: string, signal?: AbortSignal): Promise<WorkloadStatus[] | undefined>;
-  /** Returns each node's free capacity. The list is empty with --consul, or if the sidecar cannot reach Nomad. */
-  freeCapacity(): Promise<NodeAvailability[]>;
+  /** Returns each node's free capacity. The list is empty if Nomad cannot be read. With --consul, that needs NOMAD_ADDR. */
+  freeCapacity(nodes: readonly NodeView[]): Promise<NodeAvailability[]>;
   /** Reads decisions, policies and traffic reports from Consul KV. The caller must verify them. */
   readonly stored: StoredRecords;
   /** Returns the instances of each of these services. Rejects with ApiError or ConsulError. */
@@ -65,18 +65,23 @@ async function sidecarPlacementReader(sidecar: CallOptions): Promise<PlacementRe
   };
 }
 
-async function connectUserJobs(): Promise<NomadUserJobs> {
+async function openNomad() {
   const [{ connectNomad }, { nomadSettingsFrom }] = await Promise.all([
     import("../../agents/nomad/connect.js"),
     import("../../agents/nomad/settings.js"),
   ]);
-  return connectNomad(nomadSettingsFrom(process.env)).userJobs;
+  return connectNomad(nomadSettingsFrom(process.env));
+}
+
+async function readFreeCapacity(nodes: readonly NodeView[]): Promise<NodeAvailability[]> {
+  const { availabilityOf, readResourceUsage } = await import("../../features/pinned-workloads/choose/node-loads.js");
+  return availabilityOf(nodes, await readResourceUsage(await openNomad(), AbortSignal.timeout(NOMAD_TIMEOUT_MS)), []);
 }
 
 /** Most commands never ask Nomad, so this connects only when it is called. */
 const nomadRegistry: NomadRegistry = {
-  serviceInstances: async (...query) => (await connectUserJobs()).serviceInstances(...query),
-  clientsOutside: async (filter) => (await connectUserJobs()).clientsOutside(filter),
+  serviceInstances: async (...query) => (await openNomad()).userJobs.serviceInstances(...query),
+  clientsOutside: async (filter) => (await openNomad()).userJobs.clientsOutside(filter),
 };
 
 async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader> {
@@ -87,7 +92,7 @@ async function consulPlacementReader(consul: ConsulApi): Promise<PlacementReader
   const userJobs = process.env["NOMAD_ADDR"] ? nomadRegistry : undefined;
   return {
     workloads: async () => undefined,
-    freeCapacity: async () => [],
+    freeCapacity: async (nodes) => (userJobs ? readFreeCapacity(nodes).catch(() => []) : []),
     stored: storedIn(consul),
     services: (names) => lookUpInstances({ consul, ...(userJobs && { userJobs }) }, names),
     clusterPolicy: async () => undefined,

@@ -36,7 +36,7 @@ const DEAD_RECORD_CLEANUP_INTERVAL_MS = 3_600_000;
  * Without --enable-placement, the feature runs no loop and refuses Spawn and Stop, but still serves logs and the status
  * of workloads. Throws SettingsError.
  */
-export function createPinnedWorkloads(core: Core, shared: Placement): Feature {
+export function createPinnedWorkloads(core: Core, shared: Placement): Feature & Pick<WorkloadCalls, "rooms"> {
   const { agents, self, watch, view, tls } = core;
   const { clock, logger, random } = core.runtime;
   const { consul, consulHealth, leftOut } = agents;
@@ -137,6 +137,7 @@ export function createPinnedWorkloads(core: Core, shared: Placement): Feature {
   return {
     loops: settings.placer ? loops : {},
     calls: [workloadApi(workloads)],
+    rooms: (call) => workloads.rooms(call),
     publishes: { stateFields: () => omitUndefined({ workOutcomes: outcomes.list(), downWorkloads: down.report }) },
   };
 }

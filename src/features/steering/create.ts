@@ -17,7 +17,7 @@ import { lookUpInstances } from "../placement/targets/look-up.js";
 import { storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { placementRoute } from "./api/placement/route.js";
-import { rankingRoutes } from "./api/ranking-routes.js";
+import { rankingRoutes, type ReadAvailability } from "./api/ranking-routes.js";
 import { readClientRanks } from "./explain/job-reader.js";
 import { SharedJobReader } from "./explain/shared-job-reader.js";
 import { DependentJobs } from "./moves/dependent-jobs.js";
@@ -29,7 +29,7 @@ import { UpdateGuard } from "./update-guard.js";
 export type Steering = Feature & SteeringReports;
 
 /** Every sidecar with --enable-placement runs the loops, but they act only while it is the placement leader. */
-export function createSteering(core: Core, placement: Placement): Steering {
+export function createSteering(core: Core, placement: Placement, availability: ReadAvailability): Steering {
   const { agents, self, view, runtime } = core;
   const { clock, logger } = runtime;
   const { consul, nomad, consulHealth } = agents;
@@ -125,7 +125,7 @@ export function createSteering(core: Core, placement: Placement): Steering {
   const jobReader = new SharedJobReader({ ...nomad, health, dependents, clock });
   return {
     loops: settings.placer ? loops : {},
-    calls: [{ routes: pageRoutes(core, placement) }],
+    calls: [{ routes: pageRoutes(core, placement, availability) }],
     rankStatus: () => ranks.status(),
     removePolicy: (name, signal) =>
       removePolicy(
@@ -140,11 +140,16 @@ export function createSteering(core: Core, placement: Placement): Steering {
   };
 }
 
-function pageRoutes({ agents, settings, runtime, view }: Core, { stored, clusterPolicy, nodes }: Placement) {
+function pageRoutes(
+  { agents, settings, runtime, view }: Core,
+  { stored, clusterPolicy, nodes }: Placement,
+  availability: ReadAvailability,
+) {
   const { consul, nomad } = agents;
   return {
     ...rankingRoutes({
       stored,
+      availability,
       services: (names, options) => lookUpInstances({ consul, userJobs: nomad.userJobs }, names, options),
       clientRanks: (policy, signal) => readClientRanks(nomad.steering, policy, { signal }),
       clusterEvaluator: clusterPolicy?.evaluator,

@@ -7,8 +7,8 @@ import { changeView, correctView, view } from "../address/router.js";
 import { Outdated, ReadAt } from "../outdated.js";
 import { fetchJson, useResource } from "../requests.js";
 import { Sentence } from "../words.js";
+import { usePages } from "./lists.js";
 
-const ROWS_PER_PAGE = 50;
 /** The entry of the list that stands for the policy in the text field. No stored policy can have this name. */
 const OWN_POLICY = "~own";
 const EXAMPLE_POLICY = JSON.stringify(
@@ -112,10 +112,16 @@ function Ranking({ policy, steers }: { policy: string; steers: boolean }) {
   );
   return (
     <>
+      {policy === OWN_POLICY && draft.value !== body && (
+        <p class="note outdated">
+          <strong>This result is old.</strong> The text has changed since. Rank the nodes again.
+        </p>
+      )}
       <Outdated what="the ranking" status={status} />
       {ranking?.problems.map((problem) => (
         <p key={problem} class="bad">
-          <Sentence text={problem} />
+          {/* Unlike a backtick in the server's own advice, one in the visitor's text does not mark a command. */}
+          {policy === OWN_POLICY && body.includes("`") ? problem : <Sentence text={problem} />}
         </p>
       ))}
       {steers && ranking?.nomadFailure !== undefined && (
@@ -128,7 +134,7 @@ function Ranking({ policy, steers }: { policy: string; steers: boolean }) {
 }
 
 function RankingTable({ nodes }: Pick<PageRanking, "nodes">) {
-  const [maxRows, setMaxRows] = useState(ROWS_PER_PAGE);
+  const { rows, more } = usePages(nodes);
   const hasRanks = nodes.some(({ rank }) => rank !== null);
   return (
     <div class="wide" role="region" aria-label="Ranking" tabIndex={0}>
@@ -137,28 +143,26 @@ function RankingTable({ nodes }: Pick<PageRanking, "nodes">) {
           <tr>
             <th>place</th>
             <th>node</th>
+            <th>status</th>
             <th>score</th>
             {hasRanks && <th>rank in Nomad</th>}
             <th>what it lacks</th>
           </tr>
         </thead>
         <tbody>
-          {nodes.slice(0, maxRows).map(({ node, place, score, rank, isBorrowed, lacks }) => (
+          {rows.map(({ node, place = "-", status, score = "-", rank, isBorrowed, why }) => (
             <tr key={node}>
-              <td>{place ?? "-"}</td>
+              <td>{place}</td>
               <td>{node}</td>
-              <td>{score?.toFixed(2) ?? "-"}</td>
+              <td>{status}</td>
+              <td>{score}</td>
               {hasRanks && <td>{rankText(rank, isBorrowed)}</td>}
-              <td>{lacks}</td>
+              <td class="prose">{why}</td>
             </tr>
           ))}
         </tbody>
       </table>
-      {nodes.length > maxRows && (
-        <button onClick={() => setMaxRows(maxRows + ROWS_PER_PAGE)}>
-          {(nodes.length - maxRows).toLocaleString("en")} more
-        </button>
-      )}
+      {more}
     </div>
   );
 }

@@ -4,7 +4,7 @@
  */
 import { Flags } from "@oclif/core";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { decide, type Decision, type Policies } from "../../../policy/decide.js";
+import { decideAmongAvailable, type Decision, type Policies } from "../../../policy/decide.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { readTargets, type TargetReadOptions } from "../../../features/placement/targets/read-targets.js";
@@ -108,29 +108,11 @@ export async function withLiveDecision<T>(
       );
       return use(ranked.decision, ranked.wan);
     }
-    const [{ nodes, targets, services }, known, job] = await Promise.all([
-      read(),
-      freeCapacity(),
-      resolveJobFlag(options),
-    ]);
+    const [{ nodes, targets, services }, job] = await Promise.all([read(), resolveJobFlag(options)]);
     warnOfTargets(targets);
-    const usable = known.filter(({ problem }) => problem === undefined);
-    const input = {
-      nodes,
-      policies,
-      services,
-      nowMs: Date.now(),
-      request: { job },
-      acceptsFederated: options.federated,
-    };
-    if (usable.length === 0) return use(await decide(input));
-    const loads = new Map(usable.map(({ node, load }) => [node, load]));
-    const federated = options.federated ? nodes.filter(({ trust }) => trust === "federated") : [];
-    const among = new Set([...loads.keys(), ...federated.map(({ name }) => name)]);
-    const leftOut = known.flatMap(({ node, problem: reason }) =>
-      reason === undefined || among.has(node) ? [] : [{ node, reason }],
-    );
-    return use(await decide({ ...input, request: { job, leftOut }, loads, among }));
+    const known = await freeCapacity(nodes);
+    const input = { nodes, policies, services, nowMs: Date.now(), request: { job } };
+    return use(await decideAmongAvailable({ ...input, acceptsFederated: options.federated }, known));
   });
 }
 

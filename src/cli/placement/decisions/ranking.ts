@@ -2,15 +2,16 @@
  * Formats a policy decision for `policy rank` (a table of nodes), `cluster route` (ordered addresses) and `cluster
  * why-not` (what would have to change for one node). The JSON has raw values with units, and unknown values are null.
  */
-import type { Decision } from "../../../policy/decide.js";
+import type { Decision, RankedNode } from "../../../policy/decide.js";
 import type { Candidate } from "../../../policy/evaluate/candidate.js";
 import { isBroken, type RuleResult, STATUS_NAMES } from "../../../policy/evaluate/evaluator.js";
 import { formatHostPort } from "../../../api/guard/bind-address.js";
 import { excludedNodes, failuresOf } from "../../../policy/explain/no-match.js";
+import { rankingRows } from "../../../policy/explain/ranking-rows.js";
 import type { Route } from "../../../policy/route.js";
 import type { WinningChange, WhyNotResult } from "../../../policy/explain/why-not.js";
 import { failureText, candidateValueText, valueText } from "../../../policy/wording.js";
-import { areEquallyGood, lacksText, reasonsRankedLower } from "../../../policy/explain/why.js";
+import { areEquallyGood, reasonsRankedLower } from "../../../policy/explain/why.js";
 import { formatDuration, formatIsoTime, pluralize } from "../../terminal/format-values.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { undefinedToNull, joinLines, pick, printable } from "../../terminal/printable.js";
@@ -25,18 +26,8 @@ const COLUMNS: Columns<object> = {
 /** Renders the table without a trailing newline. A terminal gets what each node lacks, and a pipe all its values. */
 export function rankingTable(decision: Decision, options: TableOptions): string {
   const isPipe = options.columns === Infinity;
-  const all = decision.all();
-  const shared = new Set(all.flatMap(({ place, sharedPlace }) => (place === sharedPlace ? [] : [sharedPlace])));
-  const rows = [
-    ...all.map(({ place, sharedPlace, candidate, status, scorePpm }) => ({
-      place: place === undefined ? undefined : `${shared.has(sharedPlace) ? "=" : ""}${sharedPlace}`,
-      node: candidate.node,
-      status,
-      score: status === "excluded" ? undefined : (scorePpm / 1_000_000).toFixed(3),
-      why: isPipe ? reasonsText(decision, candidate) : lacksText(decision, candidate.node, all[0]?.node),
-    })),
-    ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({ node, status: "left out", why: reason })),
-  ];
+  const reasonsOf = ({ candidate }: RankedNode) => reasonsText(decision, candidate);
+  const rows = rankingRows(decision, isPipe ? reasonsOf : undefined);
   const policies = decision.applied
     .map(
       ({ role, evaluator: { identity } }) =>

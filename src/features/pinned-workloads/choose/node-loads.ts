@@ -1,7 +1,13 @@
 /** Computes each node's jobs and free capacity from Nomad's allocations and the reservations of recent placements. */
-import { beaconWithMeasuredBandwidth, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
-import { freeBandwidthValues, type NodeLoad, type NodeLoads } from "../../../policy/evaluate/candidates.js";
-import type { Resources, AllocationReservation } from "../../../agents/nomad/api.js";
+import { beaconWithMeasuredBandwidth, isInService, isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
+import {
+  freeBandwidthValues,
+  type NodeAvailability,
+  type NodeLoad,
+  type NodeLoads,
+} from "../../../policy/evaluate/candidates.js";
+import type { Resources, AllocationReservation, NomadJobs } from "../../../agents/nomad/api.js";
+import type { Driver } from "../job/reference.js";
 import type { Reservation } from "./reservations.js";
 import { groupByKey } from "../../../base/group-by.js";
 
@@ -10,6 +16,32 @@ export interface NomadResourceUsage {
   capacities: ReadonlyMap<string, Resources>;
   /** Undefined if Nomad could not list the allocations. Free capacity is unknown then. */
   work: readonly AllocationReservation[] | undefined;
+}
+
+/** Rejects with NomadError if the clients cannot be listed. */
+export async function readResourceUsage(
+  nomad: Pick<NomadJobs, "capacities" | "reservedWork">,
+  signal: AbortSignal,
+): Promise<NomadResourceUsage> {
+  const [capacities, work] = await Promise.all([
+    nomad.capacities({ signal }),
+    nomad.reservedWork({ signal }).catch(() => undefined),
+  ]);
+  return { capacities, work };
+}
+
+/** Returns each node's load, and why it cannot run any workload. */
+export function availabilityOf(
+  nodes: readonly NodeView[],
+  nomad: NomadResourceUsage,
+  reservations: readonly Reservation[],
+): NodeAvailability[] {
+  const loads = nodeLoads(nodes, { job: "", promisedKbit: 0 }, nomad, reservations);
+  return nodes.map((view) => ({
+    node: view.name,
+    problem: exclusionReason(view, undefined, nomad.capacities),
+    load: loads.get(view.name) ?? { jobs: [] },
+  }));
 }
 
 /**
@@ -70,4 +102,21 @@ export function nodeLoads(
       ];
     }),
   );
+}
+
+/** Returns why the node is not a candidate at all, or undefined if it is one. */
+export function exclusionReason(
+  view: NodeView,
+  driver: Driver | undefined,
+  eligible: ReadonlyMap<string, unknown>,
+): string | undefined {
+  const { trust, beacon, state } = view;
+  if (trust === "no-sidecar") return "has no sidecar";
+  if (!isTrusted(trust)) return `not trusted (${trust})`;
+  if (isInService(view) !== true) return "not healthy in Consul";
+  if (beacon === undefined) return "has published no beacon";
+  if (state === undefined) return "has published no node record";
+  if (state.record.nomadNodeId === undefined) return "its node record has no Nomad client ID";
+  if (!eligible.has(state.record.nomadNodeId)) return "its Nomad client is not ready, not eligible, or draining";
+  return driver === undefined || beacon.record.capabilities.includes(driver) ? undefined : `no driver ${driver}`;
 }

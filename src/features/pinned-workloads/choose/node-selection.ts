@@ -9,7 +9,7 @@
 import pLimit from "p-limit";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
-import { isTrusted, isInService, type NodeView } from "../../../beacon/trust/node-view.js";
+import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { Decision, LeftOutNode, MoveReason } from "../../../policy/decide.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
@@ -25,7 +25,13 @@ import { PlacementError } from "../../placement/placement-error.js";
 import type { Deadline } from "../deadline.js";
 import type { StopOnDisconnect } from "../job/client-stops.js";
 import type { Decisions } from "../../placement/policies/decisions.js";
-import { nodeLoads, type NomadResourceUsage } from "./node-loads.js";
+import {
+  availabilityOf,
+  exclusionReason,
+  nodeLoads,
+  type NomadResourceUsage,
+  readResourceUsage,
+} from "./node-loads.js";
 import type { Driver } from "../job/reference.js";
 import type { ReservationStore } from "./reservations.js";
 import type { StoredTraffic } from "../../placement/stored-records.js";
@@ -119,7 +125,8 @@ export class NodeSelection {
    */
   async #trySelect(request: SelectionRequest, signal: AbortSignal): Promise<NodeChoice | undefined | "outdated"> {
     const { job, driver, cpuMhz, memoryMb, promisedKbit, limits, move, hostPorts = [], mayTake = () => true } = request;
-    const { views, nomad, reserved, loads } = await this.#readLoads(request, signal);
+    const { views, nomad, reserved } = await this.#readCluster(signal);
+    const loads = nodeLoads(views, request, nomad, reserved.all);
     // The nodes of a local test cluster share one host and its ports, so Nomad cannot detect their port conflicts.
     const portConflict = nomad.work?.find(
       ({ jobId, loopbackPorts }) => jobId !== job && loopbackPorts.some((port) => hostPorts.includes(port)),
@@ -181,24 +188,20 @@ export class NodeSelection {
     return request.dryRun || (await reserved.add(reservation)) ? { node, nomadNodeId, decision, sealed } : "outdated";
   }
 
-  /** Reads all nodes, and computes the jobs and free capacity of each as this job sees them. */
-  async #readLoads(request: Pick<SelectionRequest, "job" | "promisedKbit">, signal: AbortSignal) {
+  async #readCluster(signal: AbortSignal) {
     const [views, nomad, reserved] = await Promise.all([
       this.deps.nodes(),
       this.#readNomadLoads(signal),
       this.deps.reservations.read(signal),
     ]);
-    return { views, nomad, reserved, loads: nodeLoads(views, request, nomad, reserved.all) };
+    return { views, nomad, reserved };
   }
 
   /** Reads with the sidecar's own Nomad token, because all requests share the cached result. */
   #readNomadLoads(signal: AbortSignal): Promise<NomadResourceUsage> {
     const { nomad, clock } = this.deps;
     if (this.#nomadLoadsCache === undefined || clock.monoMs() - this.#nomadLoadsCache.atMs >= CACHE_TTL_MS) {
-      const read = Promise.all([
-        nomad.capacities({ signal }),
-        nomad.reservedWork({ signal }).catch(() => undefined),
-      ]).then(([capacities, work]) => ({ capacities, work }));
+      const read = readResourceUsage(nomad, signal);
       this.#nomadLoadsCache = { atMs: clock.monoMs(), read };
       read.catch(() => (this.#nomadLoadsCache = undefined));
     }
@@ -221,12 +224,8 @@ export class NodeSelection {
 
   /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */
   async freeCapacity(signal: AbortSignal): Promise<NodeAvailability[]> {
-    const { views, nomad, loads } = await this.#readLoads({ job: "", promisedKbit: 0 }, signal);
-    return views.map((view) => ({
-      node: view.name,
-      problem: exclusionReason(view, undefined, nomad.capacities),
-      load: loads.get(view.name) ?? { jobs: [] },
-    }));
+    const { views, nomad, reserved } = await this.#readCluster(signal);
+    return availabilityOf(views, nomad, reserved.all);
   }
 
   /** Returns, by node name, the Nomad client ID that each trusted node reports in its signed record. */
@@ -246,21 +245,4 @@ function describeBandwidthShortage(requestedKbit: number, freeKbit: number | und
   return freeKbit === undefined
     ? `its free bandwidth is unknown, and the workload requests ${requested}`
     : `has ${valueText(freeKbit, "kbps")} of bandwidth left, and the workload requests ${requested}`;
-}
-
-/** Returns why the node is not a candidate at all, or undefined if it is one. */
-function exclusionReason(
-  view: NodeView,
-  driver: Driver | undefined,
-  eligible: ReadonlyMap<string, unknown>,
-): string | undefined {
-  const { trust, beacon, state } = view;
-  if (trust === "no-sidecar") return "has no sidecar";
-  if (!isTrusted(trust)) return `not trusted (${trust})`;
-  if (isInService(view) !== true) return "not healthy in Consul";
-  if (beacon === undefined) return "has published no beacon";
-  if (state === undefined) return "has published no node record";
-  if (state.record.nomadNodeId === undefined) return "its node record has no Nomad client ID";
-  if (!eligible.has(state.record.nomadNodeId)) return "its Nomad client is not ready, not eligible, or draining";
-  return driver === undefined || beacon.record.capabilities.includes(driver) ? undefined : `no driver ${driver}`;
 }

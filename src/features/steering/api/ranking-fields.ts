@@ -11,14 +11,14 @@ export interface PageRanking {
   problems: string[];
   /** The ranks are missing, because Nomad refused the token or could not be read. */
   nomadFailure?: "permission" | "unavailable";
-  /** `rank` is the value in the metadata of the node's Nomad client. */
+  /** The rows of `policy rank`. `rank` is the value in the metadata of the node's Nomad client. */
   nodes: {
+    place?: string | undefined;
     node: string;
-    place: number | null;
+    status: string;
+    score?: string | undefined;
+    why: string;
     rank: Rank | null;
     isBorrowed?: boolean | undefined;
-    status: string;
-    score: number | null;
-    lacks: string;
   }[];
 }

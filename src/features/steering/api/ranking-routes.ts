@@ -9,12 +9,14 @@ import {
   type Routes,
   WEB_UI_NOT_FOUND,
 } from "../../../api/server/http-route.js";
-import { decide, type Decision, type Policies } from "../../../policy/decide.js";
+import { decideAmongAvailable } from "../../../policy/decide.js";
+import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
 import type { Evaluator } from "../../../policy/evaluate/evaluator.js";
 import { JsonEvaluator } from "../../../policy/evaluate/json-evaluator.js";
 import { readPolicy } from "../../../policy/file/policy-file.js";
+import type { PolicyProblem } from "../../../policy/file/read-fields.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
-import { lacksText } from "../../../policy/explain/why.js";
+import { rankingRows } from "../../../policy/explain/ranking-rows.js";
 import { problemText } from "../../../policy/wording.js";
 import { readTargets, type TargetSource } from "../../placement/targets/read-targets.js";
 import { problemsOf, selectorsOf, servicesOf } from "../../placement/targets/target.js";
@@ -27,10 +29,14 @@ import { NamedPolicies } from "../ranks/policies/named-policies.js";
 import { parseRankStatus } from "../ranks/rank-status.js";
 import type { ListedPolicy, PageRanking } from "./ranking-fields.js";
 
+/** Reads which nodes could run a workload now. Rejects with PlacementError. */
+export type ReadAvailability = (signal: AbortSignal) => Promise<NodeAvailability[]>;
+
 export interface RankingRouteDeps extends TargetSource {
   stored: Pick<StoredRecords, "policies" | "policy" | "policyBytes" | "eligibility">;
   /** Reads the ranks that Nomad's clients have by the policy. Rejects with NomadError. */
   clientRanks: (policy: string, signal: AbortSignal) => Promise<ClientRank[]>;
+  availability: ReadAvailability;
   clusterEvaluator?: Evaluator | undefined;
 }
 
@@ -38,6 +44,7 @@ type PageContext = Pick<RouteContext, "reader"> & { nowMs: number; signal: Abort
 
 /** Several requests can share one ranking, so it has a timeout instead of their signals. */
 const RANKING_TIMEOUT_MS = 20_000;
+const NOMAD_TIMEOUT_MS = 3_000;
 
 export function rankingRoutes(deps: RankingRouteDeps): Routes {
   // A stored policy can be a WebAssembly module, which takes a worker thread.
@@ -79,10 +86,9 @@ async function rankByNamedPolicy(deps: RankingRouteDeps, context: PageContext, n
       if (error instanceof NomadError) return error;
       throw error;
     });
-    const policies = { cluster: deps.clusterEvaluator, spawn };
-    if (!(inNomad instanceof NomadError)) return await rankBy(deps, context, policies, inNomad);
+    if (!(inNomad instanceof NomadError)) return await rankBy(deps, context, spawn, inNomad);
     const nomadFailure = inNomad.code === "permission" ? "permission" : "unavailable";
-    return { nomadFailure, ...(await rankBy(deps, context, policies, [])) };
+    return { nomadFailure, ...(await rankBy(deps, context, spawn, [])) };
   } catch (error) {
     if (!(error instanceof PlacementError || error instanceof WasmPolicyError)) throw error;
     return { problems: [error.message], nodes: [] };
@@ -93,25 +99,33 @@ async function rankByNamedPolicy(deps: RankingRouteDeps, context: PageContext, n
 
 async function rankByFile(deps: RankingRouteDeps, context: PageContext, file: Buffer): Promise<PageRanking> {
   const read = readPolicy(file);
-  if (!read.ok) return { problems: read.problems.map(problemText), nodes: [] };
-  const { problems, nodes } = await rankBy(deps, context, { spawn: new JsonEvaluator(read.file) }, []);
-  return { problems: [...read.file.warnings.map(problemText), ...problems], nodes };
+  if (!read.ok) return { problems: read.problems.map(typedProblemText), nodes: [] };
+  const { problems, nodes } = await rankBy(deps, context, new JsonEvaluator(read.file), []);
+  return { problems: [...read.file.warnings.map(typedProblemText), ...problems], nodes };
+}
+
+/** The visitor has typed the policy, so there is no file to speak of. */
+function typedProblemText(problem: PolicyProblem): string {
+  return problemText(problem).replace(/^the file| in the file$/, (words) => words.replace("file", "policy"));
 }
 
 async function rankBy(
   deps: RankingRouteDeps,
   { reader, nowMs, signal }: PageContext,
-  policies: Policies,
+  spawn: Evaluator,
   inNomad: readonly ClientRank[],
 ): Promise<PageRanking> {
+  const policies = { cluster: deps.clusterEvaluator, spawn };
   const nodes = await reader.list({ signal });
   const targets = await readTargets(deps, selectorsOf(policies), { nodes, signal }).catch(explainPermission);
-  const decision = await decide({ nodes, policies, services: servicesOf(targets), nowMs });
+  // Like `policy rank`, this ranks all nodes if Nomad is slow or cannot be read.
+  const known = await deps.availability(AbortSignal.timeout(NOMAD_TIMEOUT_MS)).catch(() => []);
+  const decision = await decideAmongAvailable({ nodes, policies, services: servicesOf(targets), nowMs }, known);
   const ranksById = new Map(inNomad.map(({ id, rank, isBorrowed }) => [id, { rank, isBorrowed }]));
   const ranks = new Map(nodes.map(({ name, state }) => [name, ranksById.get(state?.record.nomadNodeId ?? "")]));
   return {
     problems: [problemsOf(targets), decision.priceWarning ?? []].flat(),
-    nodes: rowsOf(decision).map((row) => ({ rank: null, ...ranks.get(row.node), ...row })),
+    nodes: rankingRows(decision).map((row) => ({ rank: null, ...ranks.get(row.node), ...row })),
   };
 }
 
@@ -122,25 +136,4 @@ function explainPermission(error: unknown): never {
     "invalid",
     `To rank the nodes by this policy, the Consul token needs the permission ${error.fields.permission}.`,
   );
-}
-
-function rowsOf(decision: Decision) {
-  const ranked = decision.all();
-  const first = ranked[0]?.node;
-  return [
-    ...ranked.map(({ place, status, scorePpm, node }) => ({
-      node,
-      place: place ?? null,
-      status,
-      score: status === "excluded" ? null : scorePpm / 1_000_000,
-      lacks: lacksText(decision, node, first),
-    })),
-    ...(decision.request.leftOut ?? []).map(({ node, reason }) => ({
-      node,
-      place: null,
-      status: "excluded",
-      score: null,
-      lacks: reason,
-    })),
-  ];
 }

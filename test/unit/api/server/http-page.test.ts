@@ -15,6 +15,7 @@ import { readPolicy } from "../../../../src/policy/file/policy-file.js";
 import { LinkHistory } from "../../../../src/sidecar/probe/links/link-history.js";
 import { type PageState, PageStateCache } from "../../../../src/sidecar/view/live-state.js";
 import { decide } from "../../../../src/policy/decide.js";
+import type { NodeAvailability } from "../../../../src/policy/evaluate/candidates.js";
 import { signDecision } from "../../../../src/policy/decision/decision-document.js";
 import { linkReportAbout, linkedView, lossyLinkReport } from "../../../harness/links.js";
 import { bareView } from "../../../harness/node-views.js";
@@ -42,12 +43,14 @@ const decision = async () => {
 
 const clock = manualClock(NOW_MS);
 const kv = new KvStore();
+let availability: NodeAvailability[];
 let api: HttpApi;
 let url: string;
 let live: PageStateCache;
 let shutdown: AbortController;
 beforeEach(async () => {
   clock.ms = 0;
+  availability = [];
   const history = new LinkHistory();
   history.add(NOW_MS, [["node-1", "node-3", { p50Us: 400, p95Us: 500, toLossRatio: 0.2, fromLossRatio: 0 }]]);
   const stored = await decision();
@@ -70,6 +73,7 @@ beforeEach(async () => {
             services: async () => new Map(),
             stored: storedRecordsInConsul(kv),
             clientRanks: async () => [],
+            availability: async () => availability,
           }),
         },
         {
@@ -182,7 +186,9 @@ describe("HttpApi: web UI", () => {
     expect(await get("policies")).toEqual(
       expect.arrayContaining(["ours", "balanced"].map((name) => ({ name, isRanked: false }))),
     );
-    expect(await get("ranking?policy=ours")).toMatchObject({ nodes: [1, 2, 3, null].map((place) => ({ place })) });
+    expect(await get("ranking?policy=ours")).toMatchObject({
+      nodes: [{ place: "=1" }, { place: "=1" }, { place: "=1" }, { status: "excluded" }],
+    });
     expect(await get("ranking?policy=theirs")).toEqual({
       problems: [expect.stringContaining("neither stored nor shipped")],
       nodes: [],
@@ -193,10 +199,27 @@ describe("HttpApi: web UI", () => {
     const rank = async (body: string) =>
       (await (await fetch(`${url}/page/rank`, { method: "POST", body })).json()) as {
         problems: string[];
-        nodes: { node: string; place: number | null }[];
+        nodes: { node: string; place?: string }[];
       };
-    expect((await rank(JSON.stringify(POLICY))).nodes.map(({ place }) => place)).toEqual([1, 2, 3, null]);
+    expect((await rank(JSON.stringify(POLICY))).nodes.map(({ place }) => place)).toEqual(["=1", "=1", "=1", undefined]);
     expect(await rank("{")).toEqual({ problems: [expect.stringMatching(/^line 1: /) as string], nodes: [] });
     expect((await rank(JSON.stringify({ ...POLICY, rules: { max_latency: 3 } }))).problems[0]).toContain("max_latency");
+    expect((await rank("[]")).problems).toEqual([expect.stringMatching(/^the policy /)]);
+  });
+
+  test("/page/rank leaves out the nodes that cannot run a workload", async () => {
+    availability = ["node-1", "node-2", "node-3"].map((node) => ({
+      node,
+      problem: node === "node-2" ? undefined : "its Nomad client is not eligible",
+      load: { jobs: [] },
+    }));
+    const response = await fetch(`${url}/page/rank`, { method: "POST", body: JSON.stringify(POLICY) });
+    expect(await response.json()).toMatchObject({
+      nodes: [
+        { node: "node-2", place: "1" },
+        { node: "node-1", status: "left out", why: "its Nomad client is not eligible" },
+        { node: "node-3", status: "left out" },
+      ],
+    });
   });
 });

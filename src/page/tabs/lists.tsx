@@ -1,0 +1,39 @@
+/** Filters and pages the long lists of the tabs. */
+import type { Signal } from "@preact/signals";
+import { useState } from "preact/hooks";
+
+const ROWS_PER_PAGE = 50;
+
+export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
+
+/** Returns the rows to draw, and the button that adds a page of them. */
+export function usePages<Row>(all: readonly Row[], firstRows = ROWS_PER_PAGE) {
+  const [maxRows, setMaxRows] = useState(firstRows);
+  const more = all.length > maxRows && (
+    <button class="more" onClick={() => setMaxRows(maxRows + ROWS_PER_PAGE)}>
+      {(all.length - maxRows).toLocaleString("en")} more
+    </button>
+  );
+  return { rows: all.slice(0, maxRows), more };
+}
+
+/** Returns true if each word of the filter is in one of the texts. */
+export function matches(filter: string, texts: readonly (string | undefined)[]): boolean {
+  const text = texts.join(" ").toLowerCase();
+  return filter
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => text.includes(word));
+}
+
+export function Filter({ text, what, example }: { text: Signal<string>; what: string; example: string }) {
+  return (
+    <input
+      type="search"
+      placeholder={`Filter: ${example}`}
+      aria-label={`Filter ${what}`}
+      value={text.value}
+      onInput={({ currentTarget }) => (text.value = currentTarget.value)}
+    />
+  );
+}
