@@ -1,5 +1,5 @@
 /** Holds the faults with the stored incidents, and the one that the page's address selects. */
-import { computed, effect, signal } from "@preact/signals";
+import { computed, effect } from "@preact/signals";
 import { type Incident, isSettled } from "../beacon/incidents/incident.js";
 import { type ListedFault, listFaults } from "../cli/faults/fault-list.js";
 import type { IncidentListing } from "../features/incidents/listing.js";
@@ -30,9 +30,6 @@ function joinListings(): Incident[] {
 }
 
 export const faults = computed(() => (cluster.value ? listFaults(cluster.value.verdict, incidents.value) : []));
-
-/** With `fault`, the charts follow the worst fault, and show the day while there is none. */
-export const chartPeriod = signal<"fault" | "day" | "hour">("fault");
 
 /** The worst fault of the network that lasts or has just ended, unless it is silenced. */
 export const leadingFault = computed(() => {

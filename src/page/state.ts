@@ -36,10 +36,6 @@ const STALE_EXTRA_MS_PER_HOST = 30;
 const staleAfterMs = computed(() => STALE_AFTER_MS + STALE_EXTRA_MS_PER_HOST * (cluster.value?.nodes.length ?? 0));
 export const isStale = computed(() => isStarting.value || stateAgeMs.value > staleAfterMs.value);
 
-export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
-export type LinkMetric = (typeof LINK_METRICS)[number];
-export const selectedMetric = signal<LinkMetric>("latency");
-
 /** The matrix still marks a fault for this long after it has ended. */
 export const RECENT_FAULT_MS = 300_000;
 export const recentlyEndedFaults = computed((): readonly EndedFault[] => {

@@ -6,7 +6,7 @@ import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { percentText } from "../base/text/figure-text.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
-import type { LinkMetric } from "./state.js";
+import type { LinkMetric } from "./address/address.js";
 
 /**
  * Returns the link's value from `a` to `b`, or the reverse if `isBack`: in ms, in Mbit/s, or as a loss ratio. Returns

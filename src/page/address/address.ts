@@ -1,10 +1,15 @@
 /**
  * Converts between what the page shows and the fragment of its URL, such as `#traffic`, `#link=node-1,node-2` or
- * `#placement=near-pg&node=node-3`. Pure.
+ * `#placement=near-pg&node=node-3&measure=loss`. Pure.
  */
 
 const TABS = ["nodes", "faults", "workloads", "traffic", "placement", "policy"] as const;
 export type Tab = (typeof TABS)[number];
+
+export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
+export type LinkMetric = (typeof LINK_METRICS)[number];
+
+const PERIODS = ["day", "hour"] as const;
 
 /** The panel beside the map shows one item. A fault has no ID until it has an incident. */
 export type Item =
@@ -18,13 +23,19 @@ export interface View {
   /** The policy that is chosen in the tab "placement" or "policy". */
   policy?: string | undefined;
   item?: Item | undefined;
+  /** The map's value. The default is the latency. */
+  measure?: LinkMetric | undefined;
+  /** The charts' period. By default they follow the worst fault, and show the day while there is none. */
+  period?: (typeof PERIODS)[number] | undefined;
 }
 
 /** Returns the fragment with its `#`, or an empty string for the first view. */
-export function addressOf({ tab, policy, item }: View): string {
+export function addressOf({ tab, policy, item, measure, period }: View): string {
   const parts = [
     ...(tab === defaultTabOf(item) ? [] : [policy === undefined ? tab : `${tab}=${encodeURIComponent(policy)}`]),
     ...(item === undefined ? [] : [`${item.type}=${valuesOf(item).map(encodeURIComponent).join()}`]),
+    ...(measure === undefined || measure === "latency" ? [] : [`measure=${measure}`]),
+    ...(period === undefined ? [] : [`period=${period}`]),
   ];
   return parts.length === 0 ? "" : `#${parts.join("&")}`;
 }
@@ -41,8 +52,11 @@ export function parseAddress(fragment: string): View {
   const item = parts.map(({ key, values }) => itemOf(key, values)).find(Boolean);
   const tab = TABS.find((name) => parts.some(({ key }) => key === name)) ?? defaultTabOf(item);
   const hasPolicies = tab === "placement" || tab === "policy";
-  const policy = parts.find(({ key }) => hasPolicies && key === tab)?.values[0] || undefined;
-  return { tab, policy, item };
+  const valueOf = (name: string) => parts.find(({ key }) => key === name)?.values[0];
+  const policy = (hasPolicies && valueOf(tab)) || undefined;
+  const measure = LINK_METRICS.find((name) => name === valueOf("measure"));
+  const period = PERIODS.find((name) => name === valueOf("period"));
+  return { tab, policy, item, measure, period };
 }
 
 function defaultTabOf(item: Item | undefined): Tab {

@@ -66,7 +66,8 @@ export function ItemLink({ item, children }: { item: Item; children: ComponentCh
 /** Scrolls to the item or tab that the address names, unless that begins in the upper half of the window. */
 export function useScrollToAddress(): void {
   useLayoutEffect(() => {
-    if (location.hash === "") return;
+    // The map and the charts are at the top.
+    if (addressOf({ ...view.peek(), measure: undefined, period: undefined }) === "") return;
     const heading = view.peek().item && document.querySelector<HTMLElement>(".details h2, .days:not([hidden]) h2");
     heading?.focus({ preventScroll: true });
     const target = heading?.closest("section") ?? document.querySelector(".tabs");

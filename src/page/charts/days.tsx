@@ -15,7 +15,7 @@ import { formatMs } from "../../cli/terminal/format-values.js";
 import type { ListedFault } from "../../cli/faults/fault-list.js";
 import { changeView, ItemLink, view } from "../address/router.js";
 import { SelectedFaultFacts } from "../tabs/faults.js";
-import { chartPeriod, faults as listedFaults, leadingFault, selectedFault, selection } from "../incidents.js";
+import { faults as listedFaults, leadingFault, selectedFault, selection } from "../incidents.js";
 import { clusterStatus, Outdated } from "../outdated.js";
 import { fetchJson, Resource } from "../requests.js";
 import {
@@ -128,7 +128,7 @@ function affectedLinks({ scope, nodes, sides }: ListedFault): HostPair[] {
   return [...peers].filter((from) => from !== first).map((from) => ({ from, to: first }));
 }
 
-/** Polls the last day's history of the given links while the component is mounted. */
+/** Polls the last day's history of the given links while the component is mounted. A history is empty until it is read. */
 export function useLinkHistories(pairs: readonly HostPair[]) {
   // Only the shown links are held in memory, because a page can stay open for months.
   const histories = useMemo(() => new Resource<Record<string, LinkHistory>>(), []);
@@ -202,7 +202,7 @@ export function HistoryCharts() {
   const { atMs = 0, verdict, isViewer, historySinceMs = 0 } = cluster.value ?? {};
   const worst = useWorstLinks();
   const [isSelected, fault] = [selection.value !== undefined, selectedFault.value];
-  const period = fault ?? (chartPeriod.value === "fault" ? leadingFault.value : chartPeriod.value);
+  const period = fault ?? view.value.period ?? leadingFault.value;
   const hasCharts = !isSelected || (fault !== undefined && faultRange(fault, atMs).untilMs > atMs - DAY_MS);
   const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
   const rows = (cluster.value?.nodes.length ?? 0) > 8 ? MAX_INITIAL_CHARTS : MAX_INITIAL_CHARTS - 2;
@@ -274,12 +274,11 @@ export function HistoryCharts() {
 
 function PeriodChoice() {
   const hasFault = leadingFault.value !== undefined;
-  const chosen = chartPeriod.value === "fault" && !hasFault ? "day" : chartPeriod.value;
-  const choose = (name: typeof chosen): void => {
-    changeView({ item: undefined });
-    // Without a fault, the day is the default, and the charts still open on the next fault.
-    chartPeriod.value = name === "day" && !hasFault ? "fault" : name;
-  };
+  const automatic = hasFault ? "fault" : "day";
+  const chosen = view.value.period ?? automatic;
+  // Without a fault, the day is the default, so the charts still open on the next fault.
+  const choose = (name: typeof chosen): void =>
+    changeView({ item: undefined, period: name === automatic || name === "fault" ? undefined : name });
   return (
     <div class="choice" role="radiogroup" aria-label="Time">
       {(["fault", "day", "hour"] as const).slice(hasFault ? 0 : 1).map((name) => (
@@ -309,7 +308,7 @@ function LinkCaption({ from, to, hasValues }: HostPair & { hasValues: boolean })
           ? [from, to].sort().map(shortName).join(" ↔ ")
           : `${shortName(issue.from.name)} → ${shortName(issue.to.name)}`}
       </ItemLink>
-      <span class={bad?.level ?? ""}>
+      <span class={bad?.level ?? ""} title={value}>
         {value && selection.value !== undefined && !isStale.value ? `Now: ${value}` : value}
       </span>
     </>
@@ -336,6 +335,7 @@ interface LinkChartData extends HostPair {
 
 /** The tops of the charts' scales. A field is undefined if no chart has that scale. */
 interface ChartScale {
+  isLoading: boolean;
   us: number | undefined;
   lossRatio: number | undefined;
 }
@@ -349,12 +349,14 @@ export function chartScaleOf(charts: readonly LinkChartData[]): ChartScale {
   );
   const losses = lossy.flatMap((chart) => lossByColumn(chart, atMs));
   return {
+    isLoading: charts.some(({ moments }) => moments.length === 0),
     us: lossy.length > 0 && lossy.length === charts.length ? undefined : Math.max(1_000, ...times),
     lossRatio: lossy.length === 0 ? undefined : Math.max(0.01, ...losses),
   };
 }
 
-export function scaleText({ us, lossRatio }: ChartScale): string {
+export function scaleText({ isLoading, us, lossRatio }: ChartScale): string {
+  if (isLoading) return "loading …";
   return `0 to ${[us && compactLatencyText(us), lossRatio && `${percentText(lossRatio)} loss`].filter(Boolean).join(" or ")}`;
 }
 
@@ -448,6 +450,7 @@ const MIN_FAULT_BAR_HEIGHT = 2;
 
 export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartScale }) {
   const { from, to, moments: ofDay, showsLoss, zoom } = chart;
+  if (ofDay.length === 0) return <Chart description="Loading …" degraded={[]} bad={[]} />;
   const { atMs = 0 } = cluster.value ?? {};
   const usualUs = usualUsOf(ofDay);
   const high = (value: number, top = scale.us ?? 1): number => (CHART_HEIGHT - 1) * Math.min(1, value / top);

@@ -6,12 +6,12 @@ import type { FaultLevel } from "../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { formatSinceUtc } from "../../base/text/time-text.js";
 import { formatMs } from "../../cli/terminal/format-values.js";
+import type { LinkMetric } from "../address/address.js";
 import type { MatrixBand } from "./matrix-bands.js";
 import type { PageLink, PageState } from "../../sidecar/view/live-state.js";
 import {
   faultAffectsLink,
   recentlyEndedFaults,
-  type LinkMetric,
   unresponsiveHosts,
   nodeNameByIndex,
   nodeByIndex,

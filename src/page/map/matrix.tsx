@@ -7,20 +7,13 @@ import { computed, signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { endsOf } from "../../beacon/diagnosis/link-issue.js";
 import { formatMbit } from "../../cli/terminal/format-values.js";
-import { openItem } from "../address/router.js";
+import { LINK_METRICS, type LinkMetric } from "../address/address.js";
+import { changeView, openItem, view } from "../address/router.js";
 import { type MatrixBand, buildMatrixBands } from "./matrix-bands.js";
 import { type Cell, computeMatrixCells, SHADE_THRESHOLDS } from "./cells.js";
-import {
-  cluster,
-  isStale,
-  recentlyEndedFaults,
-  type LinkMetric,
-  selectedMetric,
-  LINK_METRICS,
-  nodeNameByIndex,
-  commonNamePrefix,
-} from "../state.js";
+import { cluster, isStale, recentlyEndedFaults, nodeNameByIndex, commonNamePrefix } from "../state.js";
 
+const selectedMetric = computed(() => view.value.measure ?? "latency");
 /** One entry for each group cell that the user has opened: the host names of its row and its column. */
 const drillDownStack = signal<readonly (readonly [rows: readonly string[], columns: readonly string[]])[]>([]);
 /** The Tab key moves the focus to this cell of the matrix. Column -1 holds the row names. */
@@ -158,7 +151,7 @@ export function Matrix() {
                 type="radio"
                 name="measure"
                 checked={selectedMetric.value === name}
-                onChange={() => (selectedMetric.value = name)}
+                onChange={() => changeView({ measure: name })}
               />
               <span>{name}</span>
             </label>

@@ -1,13 +1,12 @@
 /** Lists the faults as `hypercore cluster faults` does, and shows all that is known of the selected one. */
-import { signal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { silenceCommandOf } from "../../beacon/diagnosis/silences/words.js";
 import type { Fault, PresentFault } from "../../beacon/diagnosis/summary/faults.js";
-import { adviceText, causeWordsOf, locationText } from "../../beacon/diagnosis/wording.js";
+import { adviceText, causeWordsOf, linkIssueText, locationText } from "../../beacon/diagnosis/wording.js";
 import { conditionWords, listedKindOf, returnsText } from "../../beacon/incidents/wording.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
-import type { ListedFault } from "../../cli/faults/fault-list.js";
+import { type ListedFault, presentIfWorse } from "../../cli/faults/fault-list.js";
 import { consulAdvice } from "../../cli/faults/outages.js";
 import { correctView, ItemLink } from "../address/router.js";
 import {
@@ -22,25 +21,24 @@ import {
 } from "../incidents.js";
 import { Outdated } from "../outdated.js";
 import { fetchJson, useResource } from "../requests.js";
+import { usePages } from "./lists.js";
 import { ActionList } from "./nomad.js";
 import { cluster, incidents } from "../state.js";
 import { Sentence } from "../words.js";
 
-const ROWS_PER_PAGE = 50;
 const READING_TEXT = "Reading the incidents …";
-const maxRows = signal(ROWS_PER_PAGE);
 
 export function Faults() {
-  const more = faults.value.length - maxRows.value;
+  const { rows, more } = usePages(faults.value);
   return (
     <>
       <Outdated what="the incidents" status={incidentsStatus.value} />
       <ul class="faults">
-        {faults.value.slice(0, maxRows.value).map((fault) => (
+        {rows.map((fault) => (
           <FaultRow key={fault.id ?? `${fault.kind} ${fault.nodes.join()} ${fault.sinceMs}`} fault={fault} />
         ))}
       </ul>
-      {more > 0 && <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>{more} more</button>}
+      {more}
       {incidentsStatus.value.problem === undefined && <p class="none">{retentionText()}</p>}
     </>
   );
@@ -156,6 +154,9 @@ function Command({ text }: { text: string }) {
 
 /** A fault that lasts and has no incident yet has only its present figures. */
 function worstText({ worst, id, untilMs }: ListedFault): string {
+  const incident = incidents.value.find((one) => one.id === id);
+  const present = cluster.value && presentIfWorse(incident, cluster.value.verdict);
+  if (present !== undefined) return `Now: ${linkIssueText(present)}`;
   return worst && `${id === null && untilMs === null ? "Now" : "At worst"}: ${worst}`;
 }
 

@@ -5,6 +5,7 @@ import { percentText } from "../../base/text/figure-text.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
 import { countedNames } from "../../cli/faults/problems.js";
+import { compareNames, Filter, matches, usePages } from "./lists.js";
 import { nomadStateOf } from "./nomad.js";
 import { ItemLink } from "../address/router.js";
 import { cluster, verdictKey } from "../state.js";
@@ -82,30 +83,24 @@ const COLUMNS: readonly Column[] = [
 
 const sortOrder = signal<{ by: string; isDown: boolean }>({ by: "state", isDown: false });
 const filter = signal("");
-const ROWS_PER_PAGE = 50;
-const maxRows = signal(ROWS_PER_PAGE);
 
 export function Nodes() {
   const { by, isDown } = sortOrder.value;
   const { nodes: all = [] } = cluster.value ?? {};
-  const words = filter.value.toLowerCase().split(/\s+/);
-  const found = all.filter((node) => {
-    const texts = COLUMNS.map((each) => each.text(node));
-    const more = [node.datacenter, node.zone, ...(node.capabilities ?? [])];
-    const text = [...texts, ...more].join(" ").toLowerCase();
-    return words.every((word) => text.includes(word));
-  });
+  const found = all.filter((node) =>
+    matches(filter.value, [
+      ...COLUMNS.map(({ text }) => text(node)),
+      node.datacenter,
+      node.zone,
+      ...(node.capabilities ?? []),
+    ]),
+  );
   const table = useRef<HTMLTableElement>(null);
   const nodes = useStableOrder(found, table.current);
+  const { rows, more } = usePages(nodes);
   return (
     <>
-      <input
-        type="search"
-        placeholder="Filter: docker down eu-1"
-        aria-label="Filter nodes"
-        value={filter.value}
-        onInput={({ currentTarget }) => (filter.value = currentTarget.value)}
-      />
+      <Filter text={filter} what="nodes" example="docker down eu-1" />
       <div class="wide">
         <table ref={table}>
           <colgroup>
@@ -131,7 +126,7 @@ export function Nodes() {
             </tr>
           </thead>
           <tbody>
-            {nodes.slice(0, maxRows.value).map((node) => (
+            {rows.map((node) => (
               <tr key={node.name} class={node.isCurrent ? "" : "last"}>
                 {COLUMNS.map(({ name, text, isNumber }) => (
                   <td
@@ -154,11 +149,7 @@ export function Nodes() {
         <p class="quiet">† The node has prices by destination. This one is for the internet.</p>
       )}
       {nodes.length === 0 && <p class="quiet">No node matches.</p>}
-      {nodes.length > maxRows.value && (
-        <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
-          {(nodes.length - maxRows.value).toLocaleString("en")} more
-        </button>
-      )}
+      {more}
     </>
   );
 }
@@ -170,10 +161,7 @@ function sortHosts(nodes: readonly PageNode[]): PageNode[] {
     const [x, y] = [column?.value(a), column?.value(b)];
     if (x === undefined || y === undefined) return Number(x === undefined) - Number(y === undefined);
     return (
-      (isDown ? -1 : 1) *
-      (typeof x === "number" && typeof y === "number"
-        ? x - y
-        : String(x).localeCompare(String(y), undefined, { numeric: true }))
+      (isDown ? -1 : 1) * (typeof x === "number" && typeof y === "number" ? x - y : compareNames(String(x), String(y)))
     );
   });
 }

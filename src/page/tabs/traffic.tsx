@@ -91,7 +91,8 @@ function Month(summary: MonthSummary) {
 }
 
 function Notes({ jobs, others, total, missing, assumedJobless, rejected }: MonthSummary) {
-  const entries = missingEntries(missing);
+  // The time before a node's first report, or after it has left, does not make a bill incomplete.
+  const entries = total.incomplete ? missingEntries(missing) : [];
   return (
     <div class="quiet">
       <p>

@@ -1,4 +1,4 @@
-/** Shows the workloads, with the reason for their placement. */
+/** Shows the workloads, sorted by job, with the reason for their placement. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
@@ -6,6 +6,7 @@ import { Outdated } from "../outdated.js";
 import { fetchJson } from "../requests.js";
 import { cluster, nowMs } from "../state.js";
 import { Sentence } from "../words.js";
+import { compareNames, Filter, matches, usePages } from "./lists.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 
 interface PlacementReason {
@@ -16,8 +17,7 @@ interface PlacementReason {
   decidedBy: string;
 }
 
-const ROWS_PER_PAGE = 50;
-const maxRows = signal(ROWS_PER_PAGE);
+const filter = signal("");
 
 /** The files in nomad/ give the sidecar's own job this ID. */
 const SIDECAR_JOB = "hypercore-ibrl";
@@ -42,14 +42,20 @@ export function workloadCount(): number | undefined {
 }
 
 export function Workloads() {
+  const all = listedWorkloads();
+  const found = all
+    .filter((work) => matches(filter.value, [work.name, work.namespace, work.node, statusText(work)]))
+    .sort(
+      (a, b) => compareNames(a.name, b.name) || compareNames(a.namespace, b.namespace) || compareNames(a.node, b.node),
+    );
+  const { rows, more } = usePages(found);
   const hidden = cluster.value?.jobsHidden;
   if (hidden !== undefined) return <Outdated what="the workloads" status={{ problem: hidden, isRefused: true }} />;
-  const all = listedWorkloads();
   const { count = 0, oldest = [] } = cluster.value?.verdict.downWorkloads ?? {};
   return (
     <>
-      {all.length + count === 0 && <p class="quiet">No workload is known.</p>}
-      <ul class="works">
+      <Filter text={filter} what="workloads" example="video node-3" />
+      <ul class="down">
         {oldest.map(({ id, name, reason, sinceMs }) => (
           <li key={id}>
             <span class="bad">
@@ -63,15 +69,35 @@ export function Workloads() {
             And {count - oldest.length} more: run <code>hypercore cluster list</code> on a node.
           </li>
         )}
-        {all.slice(0, maxRows.value).map((work) => (
-          <Workload key={work.id} {...work} />
-        ))}
       </ul>
-      {all.length > maxRows.value && (
-        <button onClick={() => (maxRows.value += ROWS_PER_PAGE)}>
-          {(all.length - maxRows.value).toLocaleString("en")} more
-        </button>
+      {rows.length > 0 && (
+        <table class="rows works">
+          <thead>
+            <tr>
+              <th>job</th>
+              <th>namespace</th>
+              <th>node</th>
+              <th>status</th>
+            </tr>
+          </thead>
+          <tbody>
+            {rows.map((work) => (
+              <tr key={work.id}>
+                <td>{work.name}</td>
+                <td>{work.namespace}</td>
+                <td>{work.node}</td>
+                <td>
+                  <Status {...work} />
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </table>
       )}
+      {found.length + count === 0 && (
+        <p class="none">{all.length === 0 ? "No workload is known." : "No workload matches."}</p>
+      )}
+      {more}
       {workloadsOnNodes().some(({ job }) => job === SIDECAR_JOB) && (
         <p>
           <button onClick={() => (showsSidecars.value = !showsSidecars.value)}>
@@ -85,7 +111,12 @@ export function Workloads() {
 
 type PlacedWorkload = NonNullable<PageNode["workloads"]>[number] & Pick<PageNode, "isCurrent"> & { node: string };
 
-function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload) {
+function statusText({ status, isCurrent }: PlacedWorkload): string {
+  return isCurrent ? status : `was ${status}, but its node does not answer`;
+}
+
+function Status(work: PlacedWorkload) {
+  const { node, decisionId } = work;
   const [reason, setReason] = useState<PlacementReason | string>();
   const open = (isOpen: boolean): void => {
     if (isOpen && decisionId !== undefined)
@@ -93,41 +124,36 @@ function Workload({ name, node, status, isCurrent, decisionId }: PlacedWorkload)
         `/page/why?${new URLSearchParams({ decision: decisionId, node }).toString()}`,
       ).then(setReason, (error: Error) => setReason(error.message));
   };
-  const text = isCurrent
-    ? `${name} is ${status} on ${node}.`
-    : `${name} ${status === "running" ? "ran" : `was ${status}`} on ${node}, which does not answer.`;
-  if (decisionId === undefined) return <li>{text}</li>;
+  if (decisionId === undefined) return statusText(work);
   return (
-    <li>
-      <details onToggle={({ currentTarget }) => open(currentTarget.open)}>
-        <summary>
-          {text} <span class="quiet">Why here?</span>
-        </summary>
-        {typeof reason === "string" ? (
-          <p>
-            <Sentence text={reason} />
-          </p>
-        ) : (
-          reason !== undefined && (
-            <>
-              <p>
-                {node} was {reason.why}.
-              </p>
-              <p>{reason.moves}.</p>
-              <ul>
-                {reason.others.map(({ node: other, lacks }) => (
-                  <li key={other}>
-                    {other}: {lacks}
-                  </li>
-                ))}
-              </ul>
-              <p class="quiet">
-                Decided by {reason.decidedBy} at {formatUtcTime(reason.decidedAtMs, nowMs.value)} UTC.
-              </p>
-            </>
-          )
-        )}
-      </details>
-    </li>
+    <details onToggle={({ currentTarget }) => open(currentTarget.open)}>
+      <summary>
+        {statusText(work)} <span class="quiet">Why here?</span>
+      </summary>
+      {typeof reason === "string" ? (
+        <p>
+          <Sentence text={reason} />
+        </p>
+      ) : (
+        reason !== undefined && (
+          <>
+            <p>
+              {node} was {reason.why}.
+            </p>
+            <p>{reason.moves}.</p>
+            <ul>
+              {reason.others.map(({ node: other, lacks }) => (
+                <li key={other}>
+                  {other}: {lacks}
+                </li>
+              ))}
+            </ul>
+            <p class="quiet">
+              Decided by {reason.decidedBy} at {formatUtcTime(reason.decidedAtMs, nowMs.value)} UTC.
+            </p>
+          </>
+        )
+      )}
+    </details>
   );
 }

@@ -189,8 +189,15 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     evidence: evidence.length === 0 ? undefined : evidence.map(({ kind, seenAtMs }) => ({ kind, seenAtMs })),
     capabilities: record?.capabilities,
     coordinate: state?.coordinate,
-    workloads: state?.workloads?.map(({ id, job, status, source }) =>
-      omitUndefined({ id, job, name: workloadName({ job, source }), status, decisionId: source?.decisionId }),
+    workloads: state?.workloads?.map(({ id, job, namespace, status, source }) =>
+      omitUndefined({
+        id,
+        job,
+        namespace,
+        name: workloadName({ job, source }),
+        status,
+        decisionId: source?.decisionId,
+      }),
     ),
   });
 }

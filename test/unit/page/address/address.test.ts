@@ -3,6 +3,7 @@ import { addressOf, parseAddress, type View } from "../../../../src/page/address
 describe("addressOf and parseAddress", () => {
   test.each<[string, View]>([
     ["", { tab: "nodes" }],
+    ["#measure=loss&period=hour", { tab: "nodes", measure: "loss", period: "hour" }],
     ["#traffic", { tab: "traffic" }],
     ["#placement=near-pg", { tab: "placement", policy: "near-pg" }],
     ["#node=node-3", { tab: "nodes", item: { type: "node", name: "node-3" } }],
@@ -24,6 +25,7 @@ describe("addressOf and parseAddress", () => {
     ["#placement,", "#placement"],
     ["#token=secret&traffic=secret", "#traffic"],
     ["#link=a", ""],
+    ["#measure=latency&period=year", ""],
     ["#fault=loss,99999999999999999999", ""],
     ["#node=100%", "#node=100%25"],
   ])("correct %j to %j", (typed, address) => {
