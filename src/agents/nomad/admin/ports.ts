@@ -4,6 +4,7 @@ import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { JOB_LIST, jobRead, readJob, type SendNomadCall } from "../call.js";
 import { jobNames } from "../job-name.js";
+import { staticPortsOf } from "../steering/placement-rules.js";
 
 export interface PortUse {
   clientId: string;
@@ -59,23 +60,15 @@ const portUse = json.object({
   memoryMb: json.at("AllocatedResources.Tasks", tasksMemoryMb),
 });
 
-const networks = json.arrayOrEmpty(
-  json.property("ReservedPorts", json.arrayOrEmpty(json.property("Value", json.count))),
-);
-const group = json.object({
-  Networks: networks,
-  // Older job files declare the network in a task's resources.
-  Tasks: json.arrayOrEmpty(json.object({ networks: json.at("Resources.Networks", networks) })),
-});
 const registeredJob = json.mapped(
   json.object({
     NodePool: json.stringOrEmpty,
     Datacenters: json.arrayOrEmpty(json.string),
-    TaskGroups: json.arrayOrEmpty(group),
+    TaskGroups: json.arrayOrEmpty(json.anyObject),
   }),
   ({ NodePool, Datacenters, TaskGroups }) => ({
     pool: NodePool || "default",
     datacenters: Datacenters,
-    ports: TaskGroups.flatMap(({ Networks, Tasks }) => [...Networks, ...Tasks.flatMap((task) => task.networks)]).flat(),
+    ports: TaskGroups.flatMap(staticPortsOf),
   }),
 );

@@ -20,13 +20,19 @@ import { decodeClient, decodeClientList, namedClients } from "./clients.js";
 import { decodeCheckResults, decodeDeployingGroups } from "./health.js";
 import { type JobName, toJobName } from "../job-name.js";
 import { decodeMovableJob, decodeRunningJobs, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
-import { DRY_RUN, HAS_MOVE_MODE, hasMoveMode, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
+import { DRY_RUN, hasMoveMode, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
 import { isDistinctProperty } from "./placement-rules.js";
+import { movableJobsFilter, NO_SELECTION, type Selection, selectJob } from "./selection.js";
 import { planSender } from "../plan.js";
 
 export type NomadSteering = ReturnType<typeof steeringCalls>;
 
 type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
+
+export interface ListedJob extends JobRevision {
+  /** True if --rebalance selects the job, and its own keys do not turn that off. */
+  isSelected?: boolean;
+}
 
 export interface ExtraAllocations {
   group: string;
@@ -36,28 +42,32 @@ export interface ExtraAllocations {
 }
 
 export function steeringCalls(send: SendNomadCall) {
-  /** Lists the service jobs that have opted in, in all namespaces that the token may list. */
+  /** Lists the service jobs that match the filter and have opted in, in all namespaces that the token may list. */
   const jobsWith = (
     filter: string,
     hasOptedIn: (keys: ReturnType<typeof readMoveKeys>) => boolean,
+    selection: Selection,
     options?: NomadCallOptions,
-  ): Promise<JobRevision[]> => {
-    const query = { meta: "true", namespace: "*", filter };
+  ): Promise<ListedJob[]> => {
     const decode = (value: unknown) =>
       json
         .array(json.anyObject)
         .read(value)
-        .filter((job) => job["Type"] === "service" && job["Stop"] !== true && hasOptedIn(readMoveKeys(job)))
-        .map((job) => {
-          const { followsRanks, isDryRun, rebalanceMode, hasRebalanceKey } = readMoveKeys(job);
+        .filter((job) => job["Type"] === "service" && job["Stop"] !== true)
+        .flatMap((job) => {
+          const revision = jobRevision.read(job);
+          const keys = readMoveKeys(job, {}, selectJob(selection, revision));
+          if (!hasOptedIn(keys)) return [];
+          const { followsRanks, isDryRun, rebalanceMode, hasRebalanceKey } = keys;
           const isOnlyDry = (isDryRun || rebalanceMode === DRY_RUN) && !followsRanks && rebalanceMode !== "true";
           return {
             ...(isOnlyDry && { isDryRun: true }),
             ...(hasRebalanceKey && rebalanceMode && { hasRebalanceKey }),
-            ...jobRevision.read(job),
+            ...(keys.selection === "selected" && rebalanceMode && { isSelected: true }),
+            ...revision,
           };
         });
-    return send({ ...JOB_LIST, query }, decode, options);
+    return send({ ...JOB_LIST, query: { meta: "true", namespace: "*", filter } }, decode, options);
   };
   const planWith = (
     job: PlannedJob,
@@ -91,9 +101,12 @@ export function steeringCalls(send: SendNomadCall) {
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
     movableJobs: async (options?: NomadCallOptions) =>
-      (await jobsWith(`"${LEAVE_BAD_HOSTS_META_KEY}" in Meta`, (keys) => keys.leavesBadHosts, options)).map(toJobName),
+      (
+        await jobsWith(`"${LEAVE_BAD_HOSTS_META_KEY}" in Meta`, (keys) => keys.leavesBadHosts, NO_SELECTION, options)
+      ).map(toJobName),
     /** Lists the jobs that follow the ranks or are rebalanced, including those in a dry run. */
-    followingJobs: (options?: NomadCallOptions) => jobsWith(HAS_MOVE_MODE, hasMoveMode, options),
+    followingJobs: ({ selection = NO_SELECTION, ...options }: NomadCallOptions & { selection?: Selection } = {}) =>
+      jobsWith(movableJobsFilter(selection), hasMoveMode, selection, options),
     /** Lists the jobs that run or wait for a client, without those that another job has launched. */
     runningJobs: (options?: NomadCallOptions) => {
       const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };

@@ -55,10 +55,11 @@ export function followModeOf(group: MovableGroup): MoveMode | undefined {
   return group.followsRanks ? "true" : undefined;
 }
 
-/** A group without a policy does not follow, and so needs the key. A group of one has nothing to even out. */
+/** A group without a policy does not follow, and so needs the key or the selection. A group of one has nothing to even out. */
 export function rebalanceModeOf(group: MovableGroup): MoveMode | undefined {
   const { length } = policiesOf(group);
-  return group.count > 1 && (length === 1 || (length === 0 && group.hasRebalanceKey)) ? group.rebalanceMode : undefined;
+  const isAsked = group.hasRebalanceKey || group.selection === "selected";
+  return group.count > 1 && (length === 1 || (length === 0 && isAsked)) ? group.rebalanceMode : undefined;
 }
 
 /** Returns what keeps the group from being rebalanced, whether or not it has opted in. */

@@ -1,14 +1,19 @@
 /** Keeps the jobs that follow the ranks or are rebalanced, and reads one again only after it has changed. Calls reject with NomadError. */
+import { isDeepStrictEqual } from "node:util";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { NO_SELECTION, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../moves/job-turns.js";
+import { followModeOf, rebalanceModeOf } from "./follow-rules.js";
 
 export interface MovableJobsDeps {
   nomad: Pick<NomadSteering, "followingJobs" | "job">;
   clock: Pick<Clock, "monoMs">;
+  /** Without it, only a job's own keys count. */
+  selection?: () => Selection;
 }
 
 export class MovableJobs {
@@ -16,23 +21,34 @@ export class MovableJobs {
   names: readonly JobName[] = [];
   /** The number of those that are not in a dry run. */
   movingCount = 0;
-  /** The keys of those that ask to be rebalanced, for which they need no ranks. */
+  /** The keys of those that ask or are selected to be rebalanced, for which they need no ranks. */
   rebalanced: ReadonlySet<string> = new Set();
   #listedAtMs = -Infinity;
+  #selection = NO_SELECTION;
   readonly #jobs = new Map<string, MovableJob>();
 
   constructor(private readonly deps: MovableJobsDeps) {}
 
   async list(signal: AbortSignal): Promise<readonly JobName[]> {
     const { nomad, clock } = this.deps;
+    const selection = this.deps.selection?.() ?? NO_SELECTION;
+    if (!isDeepStrictEqual(selection, this.#selection)) {
+      this.#selection = selection;
+      this.#listedAtMs = -Infinity;
+      this.#jobs.clear();
+    }
     if (clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS) return this.names;
-    const listed = await nomad.followingJobs({ signal });
+    const all = await nomad.followingJobs({ selection, signal });
+    retainJobs(
+      this.#jobs,
+      all.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex),
+    );
+    // A namespace can have many jobs of which no group is selected. They cost no request until they change.
+    const listed = all.filter((one) => !one.isSelected || this.#mayMove(one));
     this.names = listed.map(toJobName);
     this.movingCount = listed.filter(({ isDryRun }) => !isDryRun).length;
-    this.rebalanced = new Set(listed.filter(({ hasRebalanceKey }) => hasRebalanceKey).map(jobKey));
+    this.rebalanced = new Set(listed.filter((one) => one.hasRebalanceKey || one.isSelected).map(jobKey));
     this.#listedAtMs = clock.monoMs();
-    const unchanged = listed.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex);
-    retainJobs(this.#jobs, unchanged);
     return this.names;
   }
 
@@ -48,8 +64,14 @@ export class MovableJobs {
     return (await this.#read(job, signal)).modifyIndex !== job.modifyIndex;
   }
 
+  /** Returns true also for a job that has not been read yet. */
+  #mayMove(name: JobName): boolean {
+    const groups = this.#jobs.get(jobKey(name))?.groups.values();
+    return groups === undefined || [...groups].some((group) => followModeOf(group) ?? rebalanceModeOf(group));
+  }
+
   async #read(name: JobName, signal: AbortSignal): Promise<MovableJob> {
-    const job = await this.deps.nomad.job(name, { signal });
+    const job = withSelection(await this.deps.nomad.job(name, { signal }), this.#selection);
     if (job.modifyIndex !== undefined) this.#jobs.set(jobKey(name), job);
     return job;
   }

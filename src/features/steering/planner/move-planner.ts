@@ -37,7 +37,7 @@ import {
   reachableClients,
 } from "./follow-rules.js";
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
-import { MovableJobs } from "./movable-jobs.js";
+import { MovableJobs, type MovableJobsDeps } from "./movable-jobs.js";
 import { JobClients } from "./job-clients.js";
 import { reasonToRest, reviewRebalancing, withMove } from "./rebalance/misses.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
@@ -59,7 +59,11 @@ import {
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface MovePlannerDeps
-  extends WaitsDeps, Omit<RebalancerDeps, "clock">, Omit<StopGuardDeps, "nomad" | "clock"> {
+  extends
+    WaitsDeps,
+    Pick<MovableJobsDeps, "selection">,
+    Omit<RebalancerDeps, "clock">,
+    Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
