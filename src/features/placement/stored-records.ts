@@ -15,7 +15,7 @@ import { decisionKey, readableDecision } from "../../policy/decision/decision-do
 import { MAX_STORED_POLICY_BYTES, policyBytesKey, policyNameKey } from "../../policy/stored-policy.js";
 import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
-import { isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
+import { isArchiveKey, isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
 import { PAUSES_PREFIX } from "./leader/pause.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
 import { isFailoversKey } from "./targets/stored-failovers.js";
@@ -108,7 +108,7 @@ export function storedRecordsInConsul(
         LEDGERS_PREFIX,
         options,
         "",
-        (key) => isLedgerKey(key) || isLeaderLockKey(key) || isFailoversKey(key),
+        (key) => isLedgerKey(key) || isArchiveKey(key) || isLeaderLockKey(key) || isFailoversKey(key),
       )),
       // A token with narrower rules than a reader's can lack the pause.
       ...((await undefinedOnError("permission", list(PAUSES_PREFIX, options))) ?? []),

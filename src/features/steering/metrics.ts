@@ -8,9 +8,10 @@ export type SteeringMetrics = ReturnType<typeof createSteeringMetrics>;
 
 export function createSteeringMetrics(registry: Registry) {
   const { counter } = metricFactories(registry);
-  const { setStaying, setRanksCurrent } = leaderGauges(registry);
+  const { setStaying, setMoves, setRanksCurrent } = leaderGauges(registry);
   return {
     setStays: (stays: readonly Stay[]) => setStaying(countByReason(stays)),
+    setMoves,
     rankWrites: counter(
       "hypercore_ibrl_rank_writes_total",
       "Number of times that this sidecar changed a Nomad client's ranks.",

@@ -8,11 +8,14 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
+import type { MoveCount } from "../placement/leader/leader-gauges.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
+import { addToArchive, appendToHistory } from "./round/history.js";
+import { countEndedMoves, NO_MOVES } from "./round/move-counts.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
 import type { MovePlanner } from "./planner/move-planner.js";
-import { appendToHistory, encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
+import { encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
 import type { Stay } from "./moves/stay.js";
@@ -23,7 +26,7 @@ export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
   planner?: MovePlanner | undefined;
   guard: Pick<UpdateGuard, "check">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
-  metrics: Pick<SteeringMetrics, "setStays">;
+  metrics: Pick<SteeringMetrics, "setStays" | "setMoves">;
   clock: Pick<Clock, "nowMs" | "monoMs" | "sleep">;
   logger: Pick<Logger, "info" | "warn">;
   /** The loop calls this after each round, with the error if the round failed and otherwise with undefined. */
@@ -66,6 +69,8 @@ const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRu
 export class RoundLoop {
   /** The allocations that stayed on a bad or a worse node when this round began. */
   stays: readonly Stay[] = [];
+  /** The moves that have ended since this process became the leader. The list is empty while it does not lead. */
+  moveCounts: readonly MoveCount[] = [];
   #conditions = NO_CONDITIONS;
   #ledgerState: LedgerState = "unknown";
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
@@ -112,14 +117,11 @@ export class RoundLoop {
   }
 
   async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
-    const { consul, clock, leads, conditions, planner, metrics } = this.deps;
+    const { consul, clock, leads, conditions, planner } = this.deps;
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
-    const hadStays = this.stays.length > 0;
-    this.stays = datacenter === undefined ? [] : this.#mover.stays();
-    // A placer that does not lead clears the gauge only once, because its watchdog sets it too.
-    if (datacenter !== undefined || hadStays) metrics.setStays(this.stays);
+    this.#updateMetrics(datacenter !== undefined);
     if (datacenter === undefined || this.#conditions.state !== "fresh") planner?.pauseWaits();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
@@ -142,6 +144,16 @@ export class RoundLoop {
     await this.#act(this.#beginRound(mode, stored, signal));
   }
 
+  #updateMetrics(isLeader: boolean): void {
+    const wasLeader = this.moveCounts.length > 0;
+    // A placer that does not lead clears the metrics only once, because its watchdog sets them too.
+    if (!isLeader && !wasLeader) return;
+    if (isLeader !== wasLeader) this.moveCounts = isLeader ? NO_MOVES : [];
+    this.stays = isLeader ? this.#mover.stays() : [];
+    this.deps.metrics.setStays(this.stays);
+    this.deps.metrics.setMoves(this.moveCounts);
+  }
+
   async #act(round: Round): Promise<void> {
     const outcome = await this.#keeper.reconcile(round);
     if (outcome === undefined) this.#loggedWarnings.clear();
@@ -162,15 +174,18 @@ export class RoundLoop {
   }
 
   #beginRound(mode: EligibilityMode, { datacenter, ledger, index }: StoredLedger, signal: AbortSignal): Round {
-    const { consul, logger } = this.deps;
+    const { consul, clock, logger } = this.deps;
     // The leader lock is not checked at shutdown, because the sidecar releases it at the same time.
     const stillLeads = async () => mode === "stopping" || this.deps.stillLeads(signal);
     const write: Round["write"] = async (changed, actions = []) => {
-      const value = encodeLedger(appendToHistory(changed, actions));
+      const { ledger: next, due } = appendToHistory(changed, actions, clock.nowMs());
+      const value = encodeLedger(next);
       if (value === encodeLedger(ledger)) return "unchanged";
       if (!(await stillLeads())) return "conflict";
+      if (due.length > 0 && !(await addToArchive(consul, datacenter, due, { signal }))) return "conflict";
       this.#ledgerState = "busy";
       if (!(await consul.kvPut(ledgerKey(datacenter), value, { cas: index, signal }))) return "conflict";
+      this.moveCounts = countEndedMoves(this.moveCounts, ledger.actions, [...due, ...next.actions]);
       for (const { what, node, reason, isDryRun } of actions)
         logger.info({ node, reason }, ACTION_LOG_MESSAGES[what]?.[isDryRun ? 1 : 0] ?? what);
       return "written";

@@ -50,7 +50,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const pause = { isPaused: false, allowsMoves: async () => true };
   const stopping = new AbortController();
   const ended = new RoundLoop({
-    metrics: { setStays: () => {} },
+    metrics: { setStays: () => {}, setMoves: () => {} },
     mode: "off",
     guard: { check: async () => [] },
     planner: new MovePlanner({

@@ -1,8 +1,8 @@
 /**
- * Declares the gauges that only the placement leader can compute. The leader sets them itself. While a controller
+ * Declares the metrics that only the placement leader can compute. The leader sets them itself. While a controller
  * leads, the watchdog also sets them on a few sidecars, because Prometheus does not scrape a controller.
  */
-import type { Gauge, Registry } from "prom-client";
+import type { Counter, Gauge, Registry } from "prom-client";
 import { metricFactories } from "../../../runtime/telemetry/metric-factories.js";
 import type { LeaderReport, StuckCounts } from "./leader-report.js";
 
@@ -11,6 +11,14 @@ export const STUCK_STATES: readonly (keyof StuckCounts)[] = ["moved-too-often", 
 const EXPORTERS =
   "The placement leader exports this metric, and if the leader is a controller, " +
   "up to five sidecars export a copy.";
+
+export interface MoveCount {
+  goal: string;
+  outcome: string;
+  count: number;
+}
+
+const MOVES = "hypercore_ibrl_allocation_moves_total";
 
 /** The scrape is open, so with --private-reads one series without a name stands for the longest outage. */
 const HIDDEN_WORKLOAD = { id: "", workload: "(hidden)", reason: "run `hypercore cluster list`" };
@@ -46,7 +54,20 @@ export function leaderGauges(registry: Registry, { hasPrivateReads = false } = {
     "Number of allocations that should leave a faulty or worse-ranked node, or be rebalanced, but have not moved, by reason.",
     "reason",
   );
+  const moves =
+    (registry.getSingleMetric(MOVES) as Counter | undefined) ??
+    metricFactories(registry).counter(
+      MOVES,
+      "Number of allocations that the present leader has moved, by the move's goal and outcome. " +
+        `The outcome missed means that Nomad placed the replacement where it did not help. ${EXPORTERS}`,
+      "goal",
+      "outcome",
+    );
   return {
+    setMoves: (counts: readonly MoveCount[]) => {
+      moves.reset();
+      for (const { goal, outcome, count } of counts) moves.inc({ goal, outcome }, count);
+    },
     setStaying: (counts: NonNullable<LeaderReport["staying"]>) => {
       staying.reset();
       for (const { reason, count } of counts) staying.set({ reason }, count);

@@ -9,5 +9,18 @@ export function ledgerKey(datacenter: string): string {
 export const LEDGERS_PREFIX = placementPrefix("").slice(0, -1);
 
 export function isLedgerKey(key: string): boolean {
-  return key === ledgerKey(key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "");
+  return key === ledgerKey(datacenterOf(key));
+}
+
+/** The ledger's older actions (steering/round/history.ts). */
+export function archiveKey(datacenter: string): string {
+  return `${placementPrefix(datacenter)}archive`;
+}
+
+export function isArchiveKey(key: string): boolean {
+  return key === archiveKey(datacenterOf(key));
+}
+
+function datacenterOf(key: string): string {
+  return key.slice(LEDGERS_PREFIX.length).split("/")[0] ?? "";
 }

@@ -8,8 +8,9 @@ import {
   parseFailovers,
 } from "../../placement/targets/stored-failovers.js";
 import { actionsOf, type LedgerAction, parseLedger } from "../ledger.js";
+import { withArchive } from "../round/history.js";
 import type { NomadStatus } from "./nomad-status-fields.js";
-import { isLedgerKey } from "../../placement/leader/ledger-key.js";
+import { isArchiveKey, isLedgerKey } from "../../placement/leader/ledger-key.js";
 
 export type NomadReport = ReturnType<typeof nomadReportOf>;
 
@@ -17,6 +18,7 @@ export type NomadReport = ReturnType<typeof nomadReportOf>;
 export function nomadReportOf(documents: readonly StoredDocument[]) {
   const ledgers = documents.filter(({ name }) => isLedgerKey(name)).map(({ name, value }) => parseLedger(name, value));
   const lock = documents.find(({ name }) => isLeaderLockKey(name));
+  const archive = documents.find(({ name }) => isArchiveKey(name))?.value;
   const failovers = documents.filter(({ name }) => isFailoversKey(name)).flatMap(({ value }) => parseFailovers(value));
   const leader = lock && parseLeaderLock(lock.value);
   const ineligible = ledgers
@@ -30,7 +32,9 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
     status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
     /** The oldest action comes first. */
     actions: ledgers
-      .flatMap((ledger) => actionsOf(ledger, ledger.following?.dryRuns))
+      .flatMap((ledger) =>
+        actionsOf({ ...ledger, actions: withArchive(archive, ledger.actions) }, ledger.following?.dryRuns),
+      )
       .concat(failovers.map(failoverAction))
       .sort((a, b) => a.atMs - b.atMs),
   };
