@@ -9,8 +9,8 @@ import { signedStateOf } from "../../sidecar/watch/records/state-store.js";
 import { incidentCalls } from "./calls.js";
 import { Lease, type Offer } from "./lease.js";
 import { createIncidentMetrics } from "./metrics.js";
-import { FailoverMessages } from "./notify/failover-messages.js";
 import { FailureNotices } from "./notify/failure-notices.js";
+import { LeaderMessages } from "./notify/leader-messages.js";
 import { NoticeFile } from "./notify/notice-file.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
@@ -159,9 +159,9 @@ export function createIncidents(
       "own failures":
         notifier &&
         onTick(clock, intervalMs, failuresRound(core, notifier), { onResult: logResult("consul own failures") }),
-      "failover messages":
+      "leader messages":
         notifier &&
-        onTick(clock, intervalMs, failoversRound(core, notifier), { onResult: logResult("consul failover messages") }),
+        onTick(clock, intervalMs, leaderRound(core, notifier), { onResult: logResult("consul leader messages") }),
       notifications: (signal) => notifier?.run(signal),
     },
   };
@@ -180,8 +180,8 @@ function failuresRound(core: Core, notifier: Notifier): () => Promise<void> {
   return () => notices.round();
 }
 
-function failoversRound({ agents, self, runtime }: Core, notifier: Notifier): (signal: AbortSignal) => Promise<void> {
-  const messages = new FailoverMessages({
+function leaderRound({ agents, self, runtime }: Core, notifier: Notifier): (signal: AbortSignal) => Promise<void> {
+  const messages = new LeaderMessages({
     consul: agents.consul,
     notifier,
     sender: () => self.nodeRef,

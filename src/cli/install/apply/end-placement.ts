@@ -11,6 +11,7 @@ import { failoversKey } from "../../../features/placement/targets/stored-failove
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
 import { noticesKey } from "../../../features/steering/notices/stored-notices.js";
+import { rebalancingKey } from "../../../features/steering/notices/stored-rebalancing.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
 import { targetHistoryKey } from "../../../features/steering/ranks/target-history.js";
 import { targetHostsKey } from "../../../sidecar/view/target-hosts.js";
@@ -45,7 +46,15 @@ export async function endPlacement(
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
     if (endsRanks) {
       await forgetWrittenPolicies(consul, datacenter);
-      for (const keyOf of [leaderProblemKey, pauseKey, targetHostsKey, targetHistoryKey, failoversKey, noticesKey])
+      for (const keyOf of [
+        leaderProblemKey,
+        pauseKey,
+        targetHostsKey,
+        targetHistoryKey,
+        failoversKey,
+        noticesKey,
+        rebalancingKey,
+      ])
         await consul.kvDelete(keyOf(datacenter));
     }
     if ((await consul.nodeEntry(CONTROLLER_NODE)) !== null) await consulAdmin.deregister(CONTROLLER_NODE);

@@ -234,20 +234,23 @@ export function failureMessage(
   return message({ id, status, finding }, from, lines);
 }
 
-/** Says where a target has moved, and how the jobs followed. No resolution follows. */
-export function failoverMessage(
-  { id, nodes, sinceMs }: Pick<OpenNotice, "id" | "nodes" | "sinceMs">,
-  [text, ...details]: readonly [string, ...string[]],
-  from: Sender,
-  nowMs: number,
-): Message {
+/** Says what the placement leader has done after a failover, or to rebalance jobs. The first line is the headline. */
+export interface Info extends Pick<OpenNotice, "id" | "nodes" | "sinceMs"> {
+  kind: "failover" | "rebalancing";
+  lines: readonly string[];
+}
+
+/** No resolution follows. */
+export function infoMessage({ id, kind, nodes, sinceMs, lines }: Info, from: Sender, nowMs: number): Message {
+  const [text = "", ...details] = lines;
+  const more = kind === "failover" ? DETAILS : "Details: hypercore cluster explain";
   return message(
-    { id, status: "info", finding: { kind: "failover", scope: "cluster", level: "good", nodes, sinceMs, text } },
+    { id, status: "info", finding: { kind, scope: "cluster", level: "good", nodes, sinceMs, text } },
     from,
     [
       `${heading("info", from)} ${text}`,
       ...details.map((line) => line.replaceAll("`", "")),
-      `It began at ${formatUtcTime(sinceMs, nowMs)} UTC. ${DETAILS}`,
+      `It began at ${formatUtcTime(sinceMs, nowMs)} UTC. ${more}`,
     ],
   );
 }

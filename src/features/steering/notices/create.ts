@@ -16,6 +16,7 @@ import { isMisplaced } from "./follow-progress.js";
 import { LostPolicies } from "./lost-policies.js";
 import { NamespacePermissions } from "./namespace-permissions.js";
 import { NoticeKeeper } from "./notice-keeper.js";
+import { RebalancingReports } from "./rebalancing-reports.js";
 
 const INTERVAL_MS = 20_000;
 
@@ -65,6 +66,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
       (ranks.current() ?? []).some((one) => !one.held && one.ranks.get(policy) === RANK.best),
     ...leader,
   });
+  const reports = new RebalancingReports({ consul, stays: () => planner.stays(), ...leader });
   const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
   const permissions = new NamespacePermissions({ nomad, jobs: planner.jobs, ownNamespace, clock });
   const testPermissions = (signal: AbortSignal) =>
@@ -73,6 +75,12 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   return {
     notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),
     failovers: onTick(clock, INTERVAL_MS, (signal) => failovers.round(signal), consulHealth.health("consul failovers")),
+    rebalancing: onTick(
+      clock,
+      INTERVAL_MS,
+      (signal) => reports.round(signal),
+      consulHealth.health("consul rebalancing"),
+    ),
     "namespace permissions": onTick(clock, INTERVAL_MS, testPermissions, consulHealth.health("nomad namespaces")),
   };
 }

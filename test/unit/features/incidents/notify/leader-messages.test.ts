@@ -1,6 +1,7 @@
-import { FailoverMessages } from "../../../../../src/features/incidents/notify/failover-messages.js";
+import { LeaderMessages } from "../../../../../src/features/incidents/notify/leader-messages.js";
 import type { Message } from "../../../../../src/features/incidents/notify/messages.js";
 import { type Failover, failoversKey } from "../../../../../src/features/placement/targets/stored-failovers.js";
+import { rebalancingKey } from "../../../../../src/features/steering/notices/stored-rebalancing.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 
 const START_MS = Date.UTC(2031, 2, 9, 4, 5, 6);
@@ -15,13 +16,12 @@ function failover(minute: number, lines?: string[]): Failover {
 }
 
 /** Returns a function that runs a round at this minute, and returns the messages of that round. */
-function sidecar() {
-  const consul = new KvStore();
+function sidecar(consul = new KvStore()) {
   const queued: Message[] = [];
   const notifier = { isSender: true, queue: (message: Message) => void queued.push(message) };
   let nowMs = START_MS;
   const sender = () => ({ node: "web-4", datacenter: "eu" });
-  const messages = new FailoverMessages({ consul, notifier, sender, clock: { nowMs: () => nowMs } });
+  const messages = new LeaderMessages({ consul, notifier, sender, clock: { nowMs: () => nowMs } });
   return async (minute: number, failovers: Failover[], isSender = true) => {
     nowMs = START_MS + minute * MINUTE_MS;
     notifier.isSender = isSender;
@@ -31,7 +31,7 @@ function sidecar() {
   };
 }
 
-describe("FailoverMessages", () => {
+describe("LeaderMessages", () => {
   test("sends one message when a failover has its outcome, and another ID if the primary gets there again", async () => {
     const roundAt = sidecar();
     expect(await roundAt(1, [failover(0)])).toEqual([]);
@@ -46,6 +46,21 @@ describe("FailoverMessages", () => {
     expect(await roundAt(5, [failover(0, FOLLOWED)])).toEqual([]);
     const again = await roundAt(94, [failover(0, FOLLOWED), failover(90, FOLLOWED)]);
     expect(again.map(({ id }) => id === first?.id)).toEqual([false]);
+  });
+
+  test("sends each report on rebalancing once, also if a later failover was sent before it", async () => {
+    const consul = new KvStore();
+    const roundAt = sidecar(consul);
+    const failovers = [failover(0, FOLLOWED)];
+    expect(await roundAt(4, failovers)).toHaveLength(1);
+    const lines = ["IBRL has moved 2 allocations to rebalance 1 job: shop/<!channel> (2)."];
+    const report = { atMs: START_MS + 3.9 * MINUTE_MS, sinceMs: START_MS, lines };
+    await consul.kvPut(rebalancingKey("eu"), JSON.stringify({ report }));
+    const [message, ...others] = await roundAt(4.1, failovers);
+    expect(message).toMatchObject({ status: "info", finding: { kind: "rebalancing", nodes: [], text: lines[0] } });
+    expect(message?.text).not.toContain("<!channel>");
+    expect(message?.text).toMatch(/\nIt began at 04:05:06 UTC. Details: hypercore cluster explain$/);
+    expect([others, await roundAt(5, failovers)]).toEqual([[], []]);
   });
 
   test("sends nothing for a target that no job follows", async () => {
