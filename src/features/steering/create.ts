@@ -3,7 +3,7 @@ import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/v
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
-import { policiesOf } from "./planner/follow-rules.js";
+import { policiesOf } from "./planner/jobs/movable-groups.js";
 import { MovePlanner } from "./planner/move-planner.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./round/node-conditions.js";

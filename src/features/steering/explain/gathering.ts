@@ -2,7 +2,7 @@
 import { REBALANCE_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Decision } from "../../../policy/decide.js";
 import type { Unevenness } from "../planner/rebalance/unevenness.js";
-import { surplusSide } from "../planner/sides.js";
+import { surplusSide } from "../planner/jobs/rendered-blocks.js";
 import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
 import { otherRegionWarning } from "../sites/other-regions.js";
 import type { Sites } from "../sites/site-latencies.js";

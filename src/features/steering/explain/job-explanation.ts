@@ -7,7 +7,7 @@ import { EQUALLY_GOOD_TEXT, reasonsRankedLower } from "../../../policy/explain/w
 import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import { hasTarget } from "../../../policy/file/policy.js";
 import type { Target } from "../../placement/targets/target.js";
-import type { RenderedBlocks } from "../planner/sides.js";
+import type { RenderedBlocks } from "../planner/jobs/rendered-blocks.js";
 import { isRebalancing } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { rankByBands } from "../ranks/bands.js";

@@ -19,14 +19,14 @@ import {
   reasonNotToFollow,
   reasonNotToRebalance,
   rebalanceModeOf,
-} from "../planner/follow-rules.js";
+} from "../planner/jobs/movable-groups.js";
 import { findUnevenness } from "../planner/rebalance/unevenness.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
 import { type JobState, stalledUpdate } from "../moves/stalled-update.js";
 import { type GroupObstacle, stayText } from "../moves/stay-reason.js";
-import { canCancelRanks, ownRulesOf } from "../planner/own-rules.js";
-import { hasSideSpread, renderedBlocksOf } from "../planner/sides.js";
+import { canCancelRanks, ownRulesOf } from "../planner/jobs/own-blocks.js";
+import { hasSideSpread, renderedBlocksOf } from "../planner/jobs/rendered-blocks.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";

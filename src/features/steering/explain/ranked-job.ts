@@ -16,7 +16,7 @@ import {
 import type { MoveMode } from "../../../agents/nomad/steering/move-keys.js";
 import { flag, type RecordOf } from "../../../base/fields.js";
 import { parseObject } from "../../../base/json/read-json.js";
-import type { RenderedBlocks } from "../planner/sides.js";
+import type { RenderedBlocks } from "../planner/jobs/rendered-blocks.js";
 import type { Rank } from "../ranks/rank.js";
 
 /** No policy can have this name. */

@@ -4,7 +4,7 @@ import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { isConsidered, policiesOf, reasonNotToFollow } from "../planner/follow-rules.js";
+import { isConsidered, policiesOf, reasonNotToFollow } from "../planner/jobs/movable-groups.js";
 import type { MovePlanner } from "../planner/move-planner.js";
 import { hasTurn } from "../planner/timing-rules.js";
 import { type AllocationMove, type Ledger, seeksBetterRank } from "../ledger.js";

@@ -8,7 +8,7 @@ import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
-import type { MovableJobs } from "../planner/movable-jobs.js";
+import type { MovableJobs } from "../planner/jobs/movable-jobs.js";
 
 /** Nomad logs each refusal, but an operator who has granted the permission wants to see that soon. */
 const RETEST_AFTER_MS = { allowed: 300_000, otherwise: 60_000 };

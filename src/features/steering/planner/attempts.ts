@@ -12,9 +12,10 @@ import { replacementsOf } from "../moves/move-progress.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
 import { RANK, type RankedClient, type Side, SIDES } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { Candidate, FollowedJob } from "./candidates.js";
-import { countReachable, isSingle, policiesOf, type RankedAllocation, reachableClients } from "./follow-rules.js";
-import { hasSideSpread, isGuarded } from "./sides.js";
+import type { Candidate, ObservedJob } from "./candidates.js";
+import { isSingle, policiesOf, type RankedAllocation } from "./jobs/movable-groups.js";
+import { countReachable, reachableClients } from "./reach.js";
+import { hasSideSpread, isGuarded } from "./jobs/rendered-blocks.js";
 
 type Streak = NonNullable<FollowAttempt["streak"]>;
 
@@ -51,10 +52,10 @@ export function lastAttempt(ranked: Candidate, attempts: readonly FollowAttempt[
 export function newAttempt(
   { allocation, group, policy, rank, goal }: Candidate,
   target: string,
-  followed: FollowedJob,
+  observed: ObservedJob,
   last: FollowAttempt | undefined,
 ): FollowAttempt {
-  const { namespace, jobId, version } = followed.job;
+  const { namespace, jobId, version } = observed.job;
   const aim = { group: allocation.group, policy, rank, side: SIDES.find((side) => side === goal) };
   return {
     namespace,
@@ -65,13 +66,13 @@ export function newAttempt(
     allocationName: allocation.name,
     rank,
     streak: {
-      atMs: followed.nowMs,
+      atMs: observed.nowMs,
       rulesHash: group.rulesHash,
       target,
-      ...omitUndefined({ serviceId: followed.targetOf(policy)?.id }),
+      ...omitUndefined({ serviceId: observed.targetOf(policy)?.id }),
       ...(goal === "far" && { isOutward: true }),
-      worseCopies: countShortOf(aim, followed),
-      betterClients: Math.max(countBetterClients(aim, group.count, followed), last?.streak?.betterClients ?? 0),
+      worseCopies: countShortOf(aim, observed),
+      betterClients: Math.max(countBetterClients(aim, group.count, observed), last?.streak?.betterClients ?? 0),
       moves: (last?.streak?.moves ?? 0) + 1,
       misses: (last?.streak?.misses ?? 0) + 1,
     },
@@ -79,28 +80,28 @@ export function newAttempt(
 }
 
 /** Updates an attempt, and returns undefined if it says nothing about further moves. */
-export function reviewAttempt(attempt: FollowAttempt, followed: FollowedJob): FollowAttempt | undefined {
-  const { job, all, live } = followed;
+export function reviewAttempt(attempt: FollowAttempt, observed: ObservedJob): FollowAttempt | undefined {
+  const { job, all, live } = observed;
   const group = job.groups.get(attempt.group);
   const wasNotStopped = live.some(({ id }) => id === attempt.allocationId);
   if (attempt.streak === undefined || attempt.streak.rulesHash !== group?.rulesHash || wasNotStopped) return undefined;
   const [policy = ""] = policiesOf(group);
-  if (hasServiceMoved(attempt.streak, followed.targetOf(policy))) return undefined;
+  if (hasServiceMoved(attempt.streak, observed.targetOf(policy))) return undefined;
   const hasFailed = attempt.streak.hasFailed ?? replacementsOf(attempt, all).some(({ status }) => status === "failed");
   const streak = {
     ...attempt.streak,
     ...(hasFailed && { hasFailed }),
-    ...omitUndefined({ missedOn: attempt.streak.missedOn ?? poorClientsOfMiss(attempt, policy, followed) }),
+    ...omitUndefined({ missedOn: attempt.streak.missedOn ?? poorClientsOfMiss(attempt, policy, observed) }),
   };
-  return reviewGain({ ...attempt, streak }, group, followed);
+  return reviewGain({ ...attempt, streak }, group, observed);
 }
 
 function reviewGain(
   attempt: FollowAttempt & { streak: Streak },
   group: MovableGroup,
-  followed: FollowedJob,
+  observed: ObservedJob,
 ): FollowAttempt | undefined {
-  const { job, live, nowMs } = followed;
+  const { job, live, nowMs } = observed;
   const { streak } = attempt;
   const [policy = ""] = policiesOf(group);
   const isNewVersion = attempt.jobVersion !== job.version;
@@ -115,7 +116,7 @@ function reviewGain(
   const isComplete = live.filter((one) => one.group === attempt.group).length >= group.count;
   // The whole group is counted, because a deployment can exchange the nodes of its allocations. If another of them loses
   // its good client during the move, a gain therefore counts as a miss, which only delays the next move.
-  const hasGained = isComplete && countShortOf(aim, followed) < streak.worseCopies;
+  const hasGained = isComplete && countShortOf(aim, observed) < streak.worseCopies;
   const withMisses = (misses: number) => ({ ...attempt, streak: { ...streak, misses } });
 
   // Perhaps the job cannot run on the far side at all. A replacement that crashes there looks like a gain for a while.
@@ -123,11 +124,11 @@ function reviewGain(
     return isNewVersion || (isOld && hasGained) ? undefined : withMisses(streak.moves);
 
   if (streak.misses === 0 && isNewVersion) return undefined;
-  const target = followed.clients.find(({ id }) => id === streak.target);
+  const target = observed.clients.find(({ id }) => id === streak.target);
   const hasShifted = isComplete && isTargetLost(aim, target);
   const mayBeSpoiled = live.some(({ clientId }) => clientId === streak.target);
   const hasMoreChoice = () =>
-    isComplete && countBetterClients(aim, group.count, followed) > (streak.betterClients ?? Infinity);
+    isComplete && countBetterClients(aim, group.count, observed) > (streak.betterClients ?? Infinity);
   if (isOld && (hasGained || (streak.misses > 0 && hasMoreChoice()) || (hasShifted && !mayBeSpoiled))) return undefined;
   // A miss after a failed replacement does not show that the job's rules are against the move, so it is forgotten when the
   // client's mark for failed starts expires. A group of one keeps its count of moves, because each is an outage.
@@ -136,7 +137,7 @@ function reviewGain(
 }
 
 /** If an allocation left a poor client and Nomad placed its replacement on a poor one again, returns both clients' IDs. */
-function poorClientsOfMiss(attempt: FollowAttempt, policy: string, { all, clients }: FollowedJob) {
+function poorClientsOfMiss(attempt: FollowAttempt, policy: string, { all, clients }: ObservedJob) {
   const stopped = all.find(({ id }) => id === attempt.allocationId);
   if (stopped === undefined || attempt.rank < RANK.poor || !attempt.streak?.misses) return undefined;
   const chosen = replacementsOf(attempt, all).find(({ isLive }) => isLive)?.clientId;
@@ -160,7 +161,7 @@ function meets({ policy, rank, side }: Aim, { ranks, sides }: RankedClient): boo
  * Counts the allocations that are not on a better client. One with a borrowed rank counts as better, because a
  * replacement that lands there does not show that the job's rules are against the move.
  */
-function countShortOf(aim: Aim, { live, clients }: FollowedJob): number {
+function countShortOf(aim: Aim, { live, clients }: ObservedJob): number {
   const isBorrowed = ({ borrowedPolicies }: RankedClient) =>
     aim.side !== "far" && borrowedPolicies?.includes(aim.policy);
   const better = new Set(clients.filter((one) => meets(aim, one) || isBorrowed(one)).map(({ id }) => id));
@@ -171,8 +172,8 @@ function countShortOf(aim: Aim, { live, clients }: FollowedJob): number {
  * Counts the better clients, up to the group's size. Nomad avoids putting a group's allocations together, so up to that
  * number each further client makes a gain more likely.
  */
-function countBetterClients(aim: Aim, groupSize: number, followed: FollowedJob): number {
-  const { job, clients, allRanked } = followed;
+function countBetterClients(aim: Aim, groupSize: number, observed: ObservedJob): number {
+  const { job, clients, allRanked } = observed;
   const [ranked] = allRanked;
   const better = clients.filter((one) => meets(aim, one));
   return ranked ? Math.min(countReachable(ranked, job, better, { outsiders: new Set() }), groupSize) : 0;
@@ -198,17 +199,17 @@ function isTargetLost({ policy, rank, side }: Aim, target: RankedClient | undefi
 export function reasonNotToRepeat(
   ranked: Candidate,
   targets: readonly string[],
-  followed: FollowedJob & { attempts: readonly FollowAttempt[] },
+  observed: ObservedJob & { attempts: readonly FollowAttempt[] },
   waitMs: number,
 ): StayReason | undefined {
   const { isOnFaultyNode, goal } = ranked;
-  const { attempts, nowMs } = followed;
+  const { attempts, nowMs } = observed;
   const limit = isOnFaultyNode ? MAX_TRIES_ON_FAULTY_NODE : MAX_TRIES;
   const counted = attemptsLike(ranked, attempts).filter(({ rank }) => !isOnFaultyNode || rank >= RANK.poor);
   const missed = counted.flatMap(({ streak }) => (streak?.misses ? streak : []));
   const misses = missed.reduce((sum, streak) => sum + streak.misses, 0);
   const hasMissedOffGoodNode = counted.some(({ rank, streak }) => rank < RANK.poor && streak?.misses);
-  const isHopeless = hasMissedOffGoodNode && crowdsLoneNearClient(ranked, targets, followed);
+  const isHopeless = hasMissedOffGoodNode && crowdsLoneNearClient(ranked, targets, observed);
   if (misses >= (isSingle(ranked) || isHopeless ? 1 : limit))
     return {
       code: "too-many-misses",
@@ -228,7 +229,7 @@ export function reasonNotToRepeat(
 function crowdsLoneNearClient(
   ranked: RankedAllocation,
   targets: readonly string[],
-  { job, live, clients }: FollowedJob,
+  { job, live, clients }: ObservedJob,
 ): boolean {
   const { allocation, client, policy } = ranked;
   const [near, second] = reachableClients(ranked, job, clients).filter(({ sides }) => sides?.get(policy) === "near");

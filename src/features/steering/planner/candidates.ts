@@ -8,22 +8,19 @@ import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import {
-  alternatives,
-  betterClients,
   followModeOf,
   isSingle,
   NO_POLICY,
   policiesOf,
   type RankedAllocation,
-  type Reach,
-  reachableClients,
   rebalanceModeOf,
-} from "./follow-rules.js";
+} from "./jobs/movable-groups.js";
+import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
 import { countOn, gainOf, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
-import { createRuleCheck, type JobLayout } from "./own-rules.js";
-import { surplusSide } from "./sides.js";
+import { createRuleCheck, type JobLayout } from "./jobs/own-blocks.js";
+import { surplusSide } from "./jobs/rendered-blocks.js";
 
-export interface FollowedJob extends JobLayout {
+export interface ObservedJob extends JobLayout {
   job: MovableJob;
   /** The list includes the allocations that have ended. */
   all: readonly GroupAllocation[];
@@ -47,7 +44,7 @@ export interface Candidate extends RankedAllocation {
 }
 
 /** Holds what an allocation is compared with. */
-interface Comparison extends FollowedJob {
+interface Comparison extends ObservedJob {
   layout: Layout;
   /** The clients that are neither bad nor unresponsive. */
   usable: readonly RankedClient[];
@@ -55,9 +52,9 @@ interface Comparison extends FollowedJob {
 }
 
 /** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
-export function candidatesOf(followed: FollowedJob, usable: readonly RankedClient[]): Candidate[] {
-  const byGroup = groupByKey(followed.allRanked, ({ allocation }) => allocation.group);
-  const candidates = [...byGroup].flatMap(([name, members]) => candidatesIn(name, members, followed, usable));
+export function candidatesOf(observed: ObservedJob, usable: readonly RankedClient[]): Candidate[] {
+  const byGroup = groupByKey(observed.allRanked, ({ allocation }) => allocation.group);
+  const candidates = [...byGroup].flatMap(([name, members]) => candidatesIn(name, members, observed, usable));
   const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
   return candidates
     .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || a.change - b.change || b.crowd - a.crowd)
@@ -67,11 +64,11 @@ export function candidatesOf(followed: FollowedJob, usable: readonly RankedClien
 function candidatesIn(
   groupName: string,
   members: readonly RankedAllocation[],
-  followed: FollowedJob,
+  observed: ObservedJob,
   usable: readonly RankedClient[],
 ) {
-  const { job, live, scopeOf } = followed;
-  const layout = layoutOf(groupName, followed);
+  const { job, live, scopeOf } = observed;
+  const layout = layoutOf(groupName, observed);
   if (layout === undefined) return [];
   const { group, policy, used } = layout;
   // An unknown client belongs to another Consul datacenter, whose leader would rebalance the group at the same time.
@@ -85,7 +82,7 @@ function candidatesIn(
       const mode = isRebalancing(goal) ? rebalanceMode : followMode;
       const scope = { ...scopeOf(policy), ...(isRebalancing(goal) && { crossesUnasked: true }) };
       const gaining = gains.get(measure) ?? [];
-      const choice = mode && choose(ranked, goal, gaining, { ...followed, layout, usable, scope });
+      const choice = mode && choose(ranked, goal, gaining, { ...observed, layout, usable, scope });
       if (choice === undefined) return [];
       const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
       const candidate = { ...ranked, goal, isDryRun: mode === DRY_RUN, choice };
@@ -97,7 +94,7 @@ function candidatesIn(
 /** Returns undefined if the job has no such group. */
 export function layoutOf(
   groupName: string,
-  { job, live, clients, avoided, valuesOf }: FollowedJob,
+  { job, live, clients, avoided, valuesOf }: ObservedJob,
 ): Layout | undefined {
   const group = job.groups.get(groupName);
   const used = live

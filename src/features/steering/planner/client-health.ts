@@ -5,7 +5,7 @@
 import type { Clock } from "../../../runtime/clock.js";
 import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
 import type { NodeCondition } from "../round/node-conditions.js";
-import { NO_POLICY } from "./follow-rules.js";
+import { NO_POLICY } from "./jobs/movable-groups.js";
 import type { Since } from "./waits.js";
 
 export interface Health extends Since {

@@ -7,8 +7,8 @@ import { type AllocationMove, type DryRunRecord, isRebalancing } from "../ledger
 import { actionOf } from "../moves/move-step.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
-import type { Candidate, FollowedJob } from "./candidates.js";
-import { rankOf } from "./follow-rules.js";
+import type { Candidate, ObservedJob } from "./candidates.js";
+import { rankOf } from "./jobs/movable-groups.js";
 
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_RECORDS = 200;
@@ -63,7 +63,7 @@ export function withRecord(
  */
 export function reviewRecord(
   record: DryRunRecord,
-  { live, allRanked, clients, targetOf }: FollowedJob,
+  { live, allRanked, clients, targetOf }: ObservedJob,
   waiting: readonly Candidate[],
 ): DryRunRecord {
   const stillWaits = (key: string) => {

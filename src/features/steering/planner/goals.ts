@@ -14,9 +14,9 @@ import {
   type RankedClient,
   type Side,
 } from "../ranks/rank.js";
-import { NO_POLICY } from "./follow-rules.js";
-import { appliedSpreadsOf, type JobLayout, skewChange } from "./own-rules.js";
-import { hasSideSpread, renderedBlocksOf, surplusOn } from "./sides.js";
+import { NO_POLICY } from "./jobs/movable-groups.js";
+import { appliedSpreadsOf, type JobLayout, skewChange } from "./jobs/own-blocks.js";
+import { hasSideSpread, renderedBlocksOf, surplusOn } from "./jobs/rendered-blocks.js";
 
 /** Says where a group runs. */
 export interface Layout {
@@ -165,7 +165,7 @@ function crowding(layout: Layout): Measure {
   };
 }
 
-/** The job's own affinities are judged by own-rules.ts. */
+/** The job's own affinities are judged by jobs/own-blocks.ts. */
 function areEquallyGood({ group, policy }: Layout, one: RankedClient, other: RankedClient): boolean {
   if (policy === NO_POLICY) return true;
   const [rank, otherRank] = [one.ranks.get(policy), other.ranks.get(policy)];

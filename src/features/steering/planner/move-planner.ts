@@ -23,22 +23,19 @@ import {
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
 import { lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
-import { type Candidate, candidatesOf, type FollowedJob } from "./candidates.js";
+import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
 import {
-  countReachable,
-  followingAllocations,
+  movableAllocations,
   isSingle,
-  mayHaveBetterClient,
   minHealthyOthers,
   NO_POLICY,
   type RankedAllocation,
-  type Reach,
-  reachableClients,
-} from "./follow-rules.js";
+} from "./jobs/movable-groups.js";
+import { countReachable, mayHaveBetterClient, type Reach, reachableClients } from "./reach.js";
 import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
-import { MovableJobs, type MovableJobsDeps } from "./movable-jobs.js";
-import { JobClients } from "./job-clients.js";
+import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
+import { JobClients } from "./jobs/job-clients.js";
 import { reasonToRest, reviewRebalancing, withMove } from "./rebalance/misses.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { Room } from "./room.js";
@@ -69,7 +66,7 @@ export interface MovePlannerDeps
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
-  valuesOf: FollowedJob["valuesOf"];
+  valuesOf: ObservedJob["valuesOf"];
   /** Returns true while the rate limit delays changes of rank. */
   areWritesBehind: () => boolean;
   logger: Pick<Logger, "warn">;
@@ -90,7 +87,7 @@ interface Search {
 }
 
 /** Holds what one check has read about a job. */
-interface JobCheck extends FollowedJob {
+interface JobCheck extends ObservedJob {
   attempts: readonly FollowAttempt[];
   guard: StopGuard;
   /** Allocations of one group with the same targets share the reason why there is too little room. */
@@ -275,11 +272,11 @@ export class MovePlanner implements MoveSearch {
       name,
       live.map(({ clientId }) => clientId),
     );
-    const followed: FollowedJob = {
+    const observed: ObservedJob = {
       job,
       all,
       live,
-      allRanked: followingAllocations(job, live, clients, avoided),
+      allRanked: movableAllocations(job, live, clients, avoided),
       clients,
       avoided,
       scopeOf: (policy) => this.#scopeOf(policy),
@@ -288,12 +285,12 @@ export class MovePlanner implements MoveSearch {
       nowMs: clock.nowMs(),
     };
     const isOwn = (record: JobName) => jobKey(record) === jobKey(name);
-    search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, followed) ?? []) : one));
+    search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, observed) ?? []) : one));
     search.rebalancing = search.rebalancing.flatMap((one) =>
-      isOwn(one) ? (reviewRebalancing(one, followed) ?? []) : one,
+      isOwn(one) ? (reviewRebalancing(one, observed) ?? []) : one,
     );
     return {
-      ...followed,
+      ...observed,
       attempts: search.attempts.filter(isOwn),
       plans: new Map(),
       guard: new StopGuard(this.deps, job),

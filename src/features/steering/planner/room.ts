@@ -11,7 +11,7 @@ import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 import type { RankedClient } from "../ranks/rank.js";
 import type { Candidate } from "./candidates.js";
-import { nameOf } from "./follow-rules.js";
+import { nameOf } from "./jobs/movable-groups.js";
 
 export interface RoomDeps {
   nomad: Pick<NomadSteering, "planAllocations">;

@@ -7,12 +7,12 @@ import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate } from "./candidates.js";
 import type { Health } from "./client-health.js";
-import { isSingle, nameOf, NO_POLICY, type RankedAllocation } from "./follow-rules.js";
-import { hasSideSpread } from "./sides.js";
+import { isSingle, nameOf, NO_POLICY, type RankedAllocation } from "./jobs/movable-groups.js";
+import { hasSideSpread } from "./jobs/rendered-blocks.js";
 import type { Since, Wait } from "./waits.js";
 
 /** An allocation moves after a better node has existed for this long. */
-export interface FollowDelays {
+export interface MoveDelays {
   usualMs: number;
   afterFailoverMs: number;
   /**
@@ -36,12 +36,12 @@ const RESERVED_MOVES = 2;
 /** Up to this share of the clients that Nomad prefers can show outdated values. */
 const MAX_STALE_SHARE = 0.1;
 
-export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: FollowDelays): number {
+export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: MoveDelays): number {
   return isOnFaultyNode ? Math.min(usualMs, MAX_WAIT_ON_FAULTY_NODE_MS) : usualMs;
 }
 
 /** A single allocation is down during its move, so it waits longer for a database that might return. */
-export function waitMs(ranked: RankedAllocation, target: TargetState | undefined, delays: FollowDelays): number {
+export function waitMs(ranked: RankedAllocation, target: TargetState | undefined, delays: MoveDelays): number {
   const isQuick = target?.isFollowedQuickly === true && !isSingle(ranked);
   const servedMs = target?.dnsName !== undefined && delays.awaitsRest ? DNS_SETTLED_FOR_MS : 0;
   return Math.min(usualWaitMs(ranked, delays), isQuick ? delays.afterFailoverMs - servedMs : Infinity);
@@ -53,7 +53,7 @@ export function reasonToWait(wait: Wait, forMs: number, monoMs: number): StayRea
 }
 
 /** Returns the time at which a client will have been healthy for long enough. */
-export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: FollowDelays): Since {
+export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: MoveDelays): Since {
   const proofMs = Math.max(usualMs, Math.min(usualMs * 2 ** (faults - 1), MAX_PROOF_MS));
   return { sinceMonoMs: sinceMonoMs + proofMs, sinceMs: sinceMs + proofMs };
 }
@@ -66,7 +66,7 @@ export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: 
 export function reasonToAwaitFarSide(
   waits: readonly Since[],
   clients: readonly Health[],
-  delays: FollowDelays,
+  delays: MoveDelays,
   monoMs: number,
 ): StayReason | undefined {
   const proofs = clients.map((one) => provenAt(one, delays));
@@ -135,7 +135,7 @@ export function reasonToAwaitRanks(
 export function reasonToAwaitRest(
   { isOnFaultyNode }: RankedAllocation,
   target: TargetState | undefined,
-  { awaitsRest }: FollowDelays,
+  { awaitsRest }: MoveDelays,
 ): StayReason | undefined {
   if (isOnFaultyNode) return undefined;
   if (awaitsRest && target?.flapsUntilMs !== undefined)

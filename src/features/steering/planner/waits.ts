@@ -16,7 +16,7 @@ import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate } from "./candidates.js";
-import { NO_POLICY } from "./follow-rules.js";
+import { NO_POLICY } from "./jobs/movable-groups.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */

@@ -3,9 +3,14 @@ import { type NodeRequirement, requirementsByGroup } from "../../../../agents/no
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
-import { policiesOf, reasonNotToFollow, reasonNotToRebalance, rebalanceModeOf } from "../../planner/follow-rules.js";
-import { ownRulesOf } from "../../planner/own-rules.js";
-import { hasSideSpread, renderedBlocksOf } from "../../planner/sides.js";
+import {
+  policiesOf,
+  reasonNotToFollow,
+  reasonNotToRebalance,
+  rebalanceModeOf,
+} from "../../planner/jobs/movable-groups.js";
+import { ownRulesOf } from "../../planner/jobs/own-blocks.js";
+import { hasSideSpread, renderedBlocksOf } from "../../planner/jobs/rendered-blocks.js";
 import { type GroupObstacle, stayText } from "../../moves/stay-reason.js";
 import { policyOfAttribute, SIDE_KEY_PREFIX } from "../../ranks/rank.js";
 

@@ -1,9 +1,9 @@
 /** Judges how a complete group is spread out, by the leader's own measures. It does no I/O. */
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { type Layout, sidesOf } from "../../planner/goals.js";
-import { appliedSpreadsOf, type JobLayout, skewChange } from "../../planner/own-rules.js";
+import { appliedSpreadsOf, type JobLayout, skewChange } from "../../planner/jobs/own-blocks.js";
 import { findUnevenness, type Unevenness } from "../../planner/rebalance/unevenness.js";
-import { hasSideSpread, surplusSide } from "../../planner/sides.js";
+import { hasSideSpread, surplusSide } from "../../planner/jobs/rendered-blocks.js";
 import { isRankOrSide, type RankedClient } from "../../ranks/rank.js";
 import type { Balance } from "./row.js";
 

@@ -2,19 +2,20 @@
 import { isRebalancing } from "../../ledger.js";
 import { classOf, type StayReason } from "../../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../../ranks/rank.js";
-import type { Candidate, FollowedJob } from "../candidates.js";
+import type { Candidate, ObservedJob } from "../candidates.js";
 import type { ClientHealth } from "../client-health.js";
-import { clientsOfJob, nameOf, rankOf } from "../follow-rules.js";
-import { isGuarded } from "../sides.js";
-import { type FollowDelays, provenAt } from "../timing-rules.js";
+import { nameOf, rankOf } from "../jobs/movable-groups.js";
+import { clientsOfJob } from "../reach.js";
+import { isGuarded } from "../jobs/rendered-blocks.js";
+import { type MoveDelays, provenAt } from "../timing-rules.js";
 import type { Since, Wait } from "../waits.js";
 
 export interface Surroundings {
-  followed: FollowedJob;
+  observed: ObservedJob;
   /** The IDs of the clients that the group's constraints rule out. */
   excluded: ReadonlySet<string>;
   health: ClientHealth;
-  delays: FollowDelays;
+  delays: MoveDelays;
   monoMs: number;
 }
 
@@ -34,15 +35,15 @@ export function reasonToGiveWay({ group, isDryRun }: Candidate, allWaits: readon
 /** Returns a reason if the group's ranks are in doubt, or a client that it may use is being drained or is faulty. */
 export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): StayReason | undefined {
   const { allocation, group, policy } = candidate;
-  const { followed, excluded, health, delays, monoMs } = around;
-  if (followed.targetOf(policy) === undefined) return { code: "ranks-unknown" };
-  const usedIds = new Set(followed.live.filter((one) => one.group === allocation.group).map((one) => one.clientId));
-  if (followed.clients.some((client) => usedIds.has(client.id) && rankOf(client, policy) === undefined))
+  const { observed, excluded, health, delays, monoMs } = around;
+  if (observed.targetOf(policy) === undefined) return { code: "ranks-unknown" };
+  const usedIds = new Set(observed.live.filter((one) => one.group === allocation.group).map((one) => one.clientId));
+  if (observed.clients.some((client) => usedIds.has(client.id) && rankOf(client, policy) === undefined))
     return { code: "ranks-changing" };
 
   const usable = (all: readonly RankedClient[]) =>
-    clientsOfJob(candidate, followed.job, all).filter(({ id }) => !excluded.has(id));
-  const clients = usable(followed.clients);
+    clientsOfJob(candidate, observed.job, all).filter(({ id }) => !excluded.has(id));
+  const clients = usable(observed.clients);
   const draining = clients.find(({ isDraining }) => isDraining);
   if (draining !== undefined) return { code: "draining", node: nameOf(draining) };
   const drains = health
@@ -70,7 +71,7 @@ export function reasonToAwaitTargets(
   { policy }: Candidate,
   targets: readonly string[],
   waits: readonly Since[],
-  { followed, health, delays, monoMs }: Surroundings,
+  { observed, health, delays, monoMs }: Surroundings,
 ): StayReason | undefined {
   const ofGroup = waits.map((wait) => ({ ...provenAt({ ...wait, faults: 0 }, delays), id: undefined }));
   const ends = [
@@ -79,6 +80,6 @@ export function reasonToAwaitTargets(
   ];
   const [last] = ends.sort((a, b) => b.sinceMonoMs - a.sinceMonoMs);
   if (last === undefined || last.sinceMonoMs <= monoMs) return undefined;
-  const client = followed.clients.find(({ id }) => id === last.id);
+  const client = observed.clients.find(({ id }) => id === last.id);
   return { code: "waiting-to-rebalance", untilMs: last.sinceMs, node: client && nameOf(client) };
 }

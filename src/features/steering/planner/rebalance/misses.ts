@@ -5,8 +5,8 @@
 import type { Rebalancing } from "../../ledger.js";
 import { replacementsOf } from "../../moves/move-progress.js";
 import type { StayReason } from "../../moves/stay-reason.js";
-import { type Candidate, type FollowedJob, layoutOf } from "../candidates.js";
-import { rankOf } from "../follow-rules.js";
+import { type Candidate, type ObservedJob, layoutOf } from "../candidates.js";
+import { rankOf } from "../jobs/movable-groups.js";
 import { hasReached, measuresOf } from "../goals.js";
 
 type LastMove = NonNullable<Rebalancing["lastMove"]>;
@@ -21,7 +21,7 @@ const WATCH_MOVE_FOR_MS = 3_600_000;
 /** Returns the group's record with this move. A gain does not undo earlier misses, so that the two cannot alternate. */
 export function withMove(
   { allocation, group, client, goal }: Candidate,
-  { job, nowMs }: FollowedJob,
+  { job, nowMs }: ObservedJob,
   last: Rebalancing | undefined,
 ): Rebalancing {
   const { namespace, jobId } = job;
@@ -30,19 +30,19 @@ export function withMove(
 }
 
 /** Updates a group's record, and returns undefined if it says nothing about further moves. */
-export function reviewRebalancing(record: Rebalancing, followed: FollowedJob): Rebalancing | undefined {
-  const { job, nowMs } = followed;
+export function reviewRebalancing(record: Rebalancing, observed: ObservedJob): Rebalancing | undefined {
+  const { job, nowMs } = observed;
   if (job.groups.get(record.group)?.rulesHash !== record.rulesHash) return undefined;
   const { lastMove, ...rest } = record;
   const missesAtMs = Math.abs(nowMs - (rest.missesAtMs.at(-1) ?? nowMs)) < LONG_REST_MS ? rest.missesAtMs : [];
-  const outcome = lastMove && outcomeOf(lastMove, record.group, followed);
+  const outcome = lastMove && outcomeOf(lastMove, record.group, observed);
   if (outcome === "miss") return { ...rest, missesAtMs: [...missesAtMs, nowMs] };
   if (lastMove === undefined || outcome === "void") return missesAtMs.length > 0 ? { ...rest, missesAtMs } : undefined;
   return { ...rest, missesAtMs, lastMove: { ...lastMove, hasGained: outcome === "gain" } };
 }
 
-function outcomeOf(move: LastMove, groupName: string, followed: FollowedJob): "open" | "gain" | "miss" | "void" {
-  const { all, clients, nowMs } = followed;
+function outcomeOf(move: LastMove, groupName: string, observed: ObservedJob): "open" | "gain" | "miss" | "void" {
+  const { all, clients, nowMs } = observed;
   const { allocationId, goal } = move;
   const stopped = all.find(({ id }) => id === allocationId);
   if (stopped?.isLive || goal === undefined || Math.abs(nowMs - move.atMs) >= WATCH_MOVE_FOR_MS) return "void";
@@ -50,7 +50,7 @@ function outcomeOf(move: LastMove, groupName: string, followed: FollowedJob): "o
   const replacements = replacementsOf({ allocationId, group: groupName }, all);
   if (replacements.some(({ status }) => status === "failed")) return "miss";
   if (move.hasGained) return "gain";
-  const layout = layoutOf(groupName, followed);
+  const layout = layoutOf(groupName, observed);
   const chosen = replacements.find(({ isLive }) => isLive);
   if (chosen?.clientId === undefined || layout === undefined) return "open";
   const [from, to] = [move.clientId, chosen.clientId].map((id) => clients.find((client) => client.id === id));

@@ -3,9 +3,9 @@ import type { Clock } from "../../../../runtime/clock.js";
 import { isRebalancing } from "../../ledger.js";
 import type { StayReason } from "../../moves/stay-reason.js";
 import type { RankedClient } from "../../ranks/rank.js";
-import type { Candidate, FollowedJob } from "../candidates.js";
+import type { Candidate, ObservedJob } from "../candidates.js";
 import type { ClientHealth } from "../client-health.js";
-import type { FollowDelays } from "../timing-rules.js";
+import type { MoveDelays } from "../timing-rules.js";
 import type { Waits } from "../waits.js";
 import { reasonToAwaitCalm, reasonToAwaitTargets, reasonToGiveWay, type Surroundings } from "./calm.js";
 import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js";
@@ -13,7 +13,7 @@ import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js
 export interface RebalancerDeps extends ExcludedClientsDeps {
   /** Reads the clients afresh. Their ranks are those in Nomad, which no round has confirmed. */
   readClients: (datacenter: string, signal: AbortSignal) => Promise<readonly RankedClient[]>;
-  delays: FollowDelays;
+  delays: MoveDelays;
   clock: Pick<Clock, "monoMs">;
 }
 
@@ -43,7 +43,7 @@ export class Rebalancer {
   }
 
   /** Keeps the targets that the group may use and whose nodes are known to be sound. Without one, a group is even enough. */
-  async narrow(candidates: readonly Candidate[], { job }: FollowedJob): Promise<Candidate[]> {
+  async narrow(candidates: readonly Candidate[], { job }: ObservedJob): Promise<Candidate[]> {
     const narrowed = [];
     for (const candidate of candidates) {
       if (!isRebalancing(candidate.goal)) narrowed.push(candidate);
@@ -59,11 +59,11 @@ export class Rebalancer {
   async reasonToWait(
     candidate: Candidate,
     targets: readonly string[],
-    followed: FollowedJob,
+    observed: ObservedJob,
   ): Promise<StayReason | undefined> {
-    const around = await this.#surroundings(candidate, followed);
+    const around = await this.#surroundings(candidate, observed);
     const ofGroup = this.waits
-      .of(followed.job)
+      .of(observed.job)
       .filter((wait) => isRebalancing(wait.candidate.goal) && wait.candidate.group === candidate.group);
     // Nomad does not know which goal a stop serves, so it can choose the target of any of the group's allocations.
     const others = ofGroup.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : []));
@@ -76,15 +76,15 @@ export class Rebalancer {
   }
 
   /** Reads the clients once more just before a stop, because a drain can have begun since the last round. */
-  async reasonInNewDrain(candidate: Candidate, followed: FollowedJob, datacenter: string, signal: AbortSignal) {
+  async reasonInNewDrain(candidate: Candidate, observed: ObservedJob, datacenter: string, signal: AbortSignal) {
     const draining = (await this.deps.readClients(datacenter, signal)).filter(({ isDraining }) => isDraining);
-    const clients = followed.clients.map((one) => ({ ...one, isDraining: draining.some(({ id }) => id === one.id) }));
-    return reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...followed, clients }));
+    const clients = observed.clients.map((one) => ({ ...one, isDraining: draining.some(({ id }) => id === one.id) }));
+    return reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...observed, clients }));
   }
 
-  async #surroundings({ allocation }: Candidate, followed: FollowedJob): Promise<Surroundings> {
+  async #surroundings({ allocation }: Candidate, observed: ObservedJob): Promise<Surroundings> {
     const { delays, clock } = this.deps;
-    const excluded = await this.#excluded.of(followed.job, allocation.group);
-    return { followed, excluded, health: this.health, delays, monoMs: clock.monoMs() };
+    const excluded = await this.#excluded.of(observed.job, allocation.group);
+    return { observed, excluded, health: this.health, delays, monoMs: clock.monoMs() };
   }
 }

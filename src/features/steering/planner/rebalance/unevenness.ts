@@ -3,7 +3,7 @@ import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { isRebalancing } from "../../ledger.js";
 import type { RankedClient } from "../../ranks/rank.js";
 import { countOn, gainOf, type Layout, measuresOf } from "../goals.js";
-import { appliedSpreadsOf, createRuleCheck, type JobLayout, skewChange } from "../own-rules.js";
+import { appliedSpreadsOf, createRuleCheck, type JobLayout, skewChange } from "../jobs/own-blocks.js";
 
 /** One end of the move. `count` is of the allocations with the spread's `value`, or else of those on the client. */
 interface End {

@@ -1,7 +1,7 @@
 import { failoverLines, readFailovers } from "../../../../../src/features/placement/targets/stored-failovers.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
-import { MovableJobs } from "../../../../../src/features/steering/planner/movable-jobs.js";
+import { MovableJobs } from "../../../../../src/features/steering/planner/jobs/movable-jobs.js";
 import { MoveLimit } from "../../../../../src/features/steering/moves/move-limit.js";
 import type { Stay } from "../../../../../src/features/steering/moves/stay.js";
 import type { StayReason } from "../../../../../src/features/steering/moves/stay-reason.js";

@@ -1,5 +1,5 @@
 import { ClientHealth } from "../../../../../src/features/steering/planner/client-health.js";
-import { NO_POLICY } from "../../../../../src/features/steering/planner/follow-rules.js";
+import { NO_POLICY } from "../../../../../src/features/steering/planner/jobs/movable-groups.js";
 import type { NodeCondition } from "../../../../../src/features/steering/round/node-conditions.js";
 
 type Phase = [condition: NodeCondition["condition"], seconds: number];

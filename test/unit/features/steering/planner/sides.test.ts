@@ -1,7 +1,7 @@
 /** Tests in virtual time how the placement leader moves a group that has the spread over the sides. */
 import { decodeMovableJob } from "../../../../../src/agents/nomad/steering/jobs.js";
-import { canCancelRanks, ownRulesOf } from "../../../../../src/features/steering/planner/own-rules.js";
-import { renderedBlocksOf, surplusSide } from "../../../../../src/features/steering/planner/sides.js";
+import { canCancelRanks, ownRulesOf } from "../../../../../src/features/steering/planner/jobs/own-blocks.js";
+import { renderedBlocksOf, surplusSide } from "../../../../../src/features/steering/planner/jobs/rendered-blocks.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { type Rank, rankAttribute, type Side, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";

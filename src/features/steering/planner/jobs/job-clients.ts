@@ -1,7 +1,7 @@
 /** Remembers where each job ran at its last check, to tell without a call to Nomad which jobs need one. */
-import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import { retainJobs } from "../moves/job-turns.js";
-import type { RankedClient } from "../ranks/rank.js";
+import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";
+import { retainJobs } from "../../moves/job-turns.js";
+import type { RankedClient } from "../../ranks/rank.js";
 
 export class JobClients {
   readonly #idsByJob = new Map<string, readonly string[]>();

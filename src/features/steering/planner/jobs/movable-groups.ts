@@ -1,28 +1,13 @@
-/** Decides which allocations of a user's job may move, and to which clients. It does no I/O. */
-import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { DRY_RUN, FOLLOW_META_KEY, type MoveMode } from "../../../agents/nomad/steering/move-keys.js";
-import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
-import { ALL_POOLS } from "../../../policy/file/among.js";
-import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../moves/allocation-rules.js";
-import type { GroupObstacle } from "../moves/stay-reason.js";
-import {
-  isClearlyWorse,
-  policyOfAttribute,
-  RANK,
-  type Rank,
-  type RankedClient,
-  type RankScope,
-} from "../ranks/rank.js";
+/** Decides which groups of a user's job may move, and lists their allocations. It does no I/O. */
+import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup, MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import { DRY_RUN, FOLLOW_META_KEY, type MoveMode } from "../../../../agents/nomad/steering/move-keys.js";
+import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../../moves/allocation-rules.js";
+import type { GroupObstacle } from "../../moves/stay-reason.js";
+import { policyOfAttribute, RANK, type Rank, type RankedClient } from "../../ranks/rank.js";
 
 /** Stands for the policy of a group whose affinities name none. It gives every client the rank for no data. */
 export const NO_POLICY = "";
-
-/** Says between which clients a move may go. */
-export interface Reach extends RankScope {
-  /** True if the move may cross datacenters without the job's asking for it. */
-  crossesUnasked: boolean;
-}
 
 /** Describes a live allocation whose client has a rank by the policy of the allocation's group. */
 export interface RankedAllocation {
@@ -101,7 +86,7 @@ export function isSingle({ group }: RankedAllocation): boolean {
 }
 
 /** Returns the allocations of the groups that have opted in. The `avoided` clients are bad or unresponsive. */
-export function followingAllocations(
+export function movableAllocations(
   job: MovableJob,
   allocations: readonly GroupAllocation[],
   clients: readonly RankedClient[],
@@ -118,81 +103,4 @@ export function followingAllocations(
     const isOnFaultyNode = followModeOf(group) !== undefined && rank >= RANK.poor && avoided.has(client.id);
     return { allocation, group, client, policy, rank, isOnFaultyNode };
   });
-}
-
-/** Returns the schedulable clients whose ranks are better by enough to justify stopping the allocation. */
-export function betterClients(
-  ranked: RankedAllocation,
-  job: MovableJob,
-  clients: readonly RankedClient[],
-  scope: Reach,
-): RankedClient[] {
-  return alternatives(ranked, job, clients, scope).filter(({ ranks }) =>
-    isClearlyWorse(ranked.rank, ranks.get(ranked.policy)),
-  );
-}
-
-/**
- * Returns true if the allocation might have a better client once the ranks have settled. A client has no rank while that is
- * changing, and one node's reboot can change the ranks of the others. `rankNow` is the rank of the allocation's own client.
- */
-export function mayHaveBetterClient(
-  ranked: RankedAllocation,
-  rankNow: Rank | undefined,
-  job: MovableJob,
-  clients: readonly RankedClient[],
-  scope: Reach,
-): boolean {
-  if (rankNow === undefined) return true;
-  return alternatives(ranked, job, clients, scope).some(({ ranks }) =>
-    isClearlyWorse(rankNow, ranks.get(ranked.policy) ?? RANK.best),
-  );
-}
-
-/** Returns the clients that take work, and for whose rank or side the allocation may be stopped. */
-export function alternatives(
-  { client: own, group, isOnFaultyNode }: RankedAllocation,
-  job: MovableJob,
-  clients: readonly RankedClient[],
-  { isByDatacenter, isAcrossPools, crossesUnasked }: Reach,
-): RankedClient[] {
-  const isCrossingWanted = crossesUnasked ? !group.keepsDatacenter : group.crossesDatacenters;
-  const mayCross = isOnFaultyNode || (isCrossingWanted && !isByDatacenter);
-  const mayChangePool = job.pool === ALL_POOLS && (isOnFaultyNode || isAcrossPools);
-  return clients.filter(
-    ({ pool, datacenter, isSchedulable }) =>
-      isSchedulable &&
-      (mayChangePool || pool === own.pool) &&
-      (mayCross ? allowsDatacenter(job.datacenters, datacenter) : datacenter === own.datacenter),
-  );
-}
-
-/** Returns the clients in the job's pool and datacenters. */
-export function clientsOfJob(
-  { client: own }: RankedAllocation,
-  job: MovableJob,
-  clients: readonly RankedClient[],
-): RankedClient[] {
-  return clients.filter(
-    ({ pool, datacenter }) =>
-      (job.pool === ALL_POOLS || pool === own.pool) && allowsDatacenter(job.datacenters, datacenter),
-  );
-}
-
-/** Returns those of them that take work. */
-export function reachableClients(ranked: RankedAllocation, job: MovableJob, clients: readonly RankedClient[]) {
-  return clientsOfJob(ranked, job, clients).filter(({ isSchedulable }) => isSchedulable);
-}
-
-/**
- * Counts the clients among which Nomad would place the allocation's replacement. The policy's selectors stand for the
- * job's constraints.
- */
-export function countReachable(
-  ranked: RankedAllocation,
-  job: MovableJob,
-  clients: readonly RankedClient[],
-  { outsiders }: Pick<RankScope, "outsiders">,
-): number {
-  return reachableClients(ranked, job, clients).filter(({ id }) => !outsiders.has(id)).length;
 }

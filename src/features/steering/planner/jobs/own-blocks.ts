@@ -2,13 +2,13 @@
  * Says whether a job's own `distinct_property`, `spread` or `affinity` is against a move. A plan cannot show that,
  * because it counts none of the running allocations and ignores scores. It does no I/O.
  */
-import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
-import { groupByKey } from "../../../base/group-by.js";
-import type { ClientValues } from "../../../policy/file/among.js";
-import { policyOfAttribute, RANK } from "../ranks/rank.js";
-import type { RankedAllocation } from "./follow-rules.js";
-import { isRankBonus, ownSpreadsOf } from "./sides.js";
+import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
+import type { MovableGroup } from "../../../../agents/nomad/steering/jobs.js";
+import { groupByKey } from "../../../../base/group-by.js";
+import type { ClientValues } from "../../../../policy/file/among.js";
+import { policyOfAttribute, RANK } from "../../ranks/rank.js";
+import type { RankedAllocation } from "./movable-groups.js";
+import { isRankBonus, ownSpreadsOf } from "./rendered-blocks.js";
 
 type Spread = MovableGroup["spreads"][number];
 

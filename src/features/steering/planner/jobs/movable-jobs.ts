@@ -1,13 +1,13 @@
 /** Keeps the jobs that follow the ranks or are rebalanced, and reads one again only after it has changed. Calls reject with NomadError. */
 import { isDeepStrictEqual } from "node:util";
-import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
-import { jobKey, type JobName, toJobName } from "../../../agents/nomad/job-name.js";
-import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import { NO_SELECTION, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
-import type { Clock } from "../../../runtime/clock.js";
-import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../moves/job-turns.js";
-import { followModeOf, rebalanceModeOf } from "./follow-rules.js";
+import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
+import { jobKey, type JobName, toJobName } from "../../../../agents/nomad/job-name.js";
+import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
+import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import { NO_SELECTION, type Selection, withSelection } from "../../../../agents/nomad/steering/selection.js";
+import type { Clock } from "../../../../runtime/clock.js";
+import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../../moves/job-turns.js";
+import { followModeOf, rebalanceModeOf } from "./movable-groups.js";
 
 export interface MovableJobsDeps {
   nomad: Pick<NomadSteering, "followingJobs" | "job">;

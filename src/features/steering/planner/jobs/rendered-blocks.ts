@@ -1,6 +1,6 @@
 /** Recognizes the blocks of `policy render`, and says when a group has too much on one side. It does no I/O. */
 import { isDeepStrictEqual } from "node:util";
-import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
+import type { MovableGroup } from "../../../../agents/nomad/steering/jobs.js";
 import {
   isRankOrSide,
   policyOfAttribute,
@@ -9,7 +9,7 @@ import {
   type Side,
   sideAttribute,
   SIDES,
-} from "../ranks/rank.js";
+} from "../../ranks/rank.js";
 
 type Blocks = Pick<MovableGroup, "affinities" | "spreads">;
 
