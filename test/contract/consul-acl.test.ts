@@ -85,6 +85,66 @@ describe("connectConsul with ACLs on a real agent", () => {
     await expect(api.events("ibrl")).resolves.toMatchObject({ value: [expect.objectContaining({ name: "ibrl" })] });
   });
 
+  describe("marks", () => {
+    const NODE = "marked-node";
+    const WRITE_SERVICES = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "write" }';
+    const connectMarker = async (rules: string) => one.connect({ CONSUL_HTTP_TOKEN: await tokenWith(rules) });
+
+    const request = (path: string, init: RequestInit = {}) =>
+      fetch(`http://${one.agent.httpAddr}${path}`, { headers: { "X-Consul-Token": MANAGEMENT }, ...init });
+
+    /** The node has no agent, which could remove a mark during the test. */
+    async function register(name: string, more: object = {}): Promise<void> {
+      const body = JSON.stringify({ Node: NODE, Address: "127.0.0.9", Service: { ID: name, Service: name }, ...more });
+      expect((await request("/v1/catalog/register", { method: "PUT", body })).status).toBe(200);
+    }
+
+    async function isInRotation(name: string): Promise<boolean> {
+      const response = await request(`/v1/health/service/${name}?passing`);
+      return ((await response.json()) as unknown[]).length > 0;
+    }
+
+    it("takes instances out of rotation and puts them back, and hides that only from IBRL's own lookup", async () => {
+      const api = await connectMarker(WRITE_SERVICES);
+      const names = ["web", "web-sidecar-proxy"];
+      for (const name of names) await register(name);
+      expect(await api.mayMark()).toBe(true);
+      await api.addMarks(NODE, names);
+      expect(await Promise.all(names.map(isInRotation))).toEqual([false, false]);
+      expect(await api.nodeChecks(NODE)).toMatchObject(names.map((serviceId) => ({ serviceId, isMark: true })));
+      expect((await api.serviceInstances("web")).value).toMatchObject([{ checks: [] }]);
+      const marks = await api.marks();
+      expect(marks).toEqual(names.map((serviceId) => ({ node: NODE, serviceId })));
+      for (const mark of [...marks, ...marks]) await api.removeMark(mark);
+      expect(await Promise.all(names.map(isInRotation))).toEqual([true, true]);
+    });
+
+    it("does not take an operator's maintenance check for a mark", async () => {
+      const api = await connectMarker(WRITE_SERVICES);
+      const Check = {
+        CheckID: "_service_maintenance:cache",
+        Name: "Maintenance",
+        ServiceID: "cache",
+        Notes: "Upgrade",
+      };
+      await register("cache", { Check });
+      expect(await api.marks()).toEqual([]);
+      expect((await api.serviceInstances("cache")).value).toMatchObject([{ checks: [{ status: "maintenance" }] }]);
+    });
+
+    it("marks no service if one of them is gone, or if the token may not write it", async () => {
+      const api = await connectMarker(`${WRITE_SERVICES} service "vault" { policy = "read" }`);
+      for (const name of ["shop", "vault"]) await register(name);
+      await expect(api.addMarks(NODE, ["shop", "gone"])).rejects.toThrow("Unknown service ID");
+      await expect(api.addMarks(NODE, ["shop", "vault"])).rejects.toMatchObject({ code: "permission" });
+      expect(await api.marks()).toEqual([]);
+    });
+
+    it("says that a token may not mark if it may only read the services", async () => {
+      expect(await (await connectMarker('service_prefix "" { policy = "read" }')).mayMark()).toBe(false);
+    });
+  });
+
   it("TrafficReportPublisher reports the missing ACL rule, and writes its statements once the token has it", async () => {
     const rules = policyOf("sidecar", "node-1").split("\n");
     const without = rules.filter((line) => !line.includes("ibrl/v1/usage/"));

@@ -136,6 +136,8 @@ export interface NodeCheck {
   /** The ID is empty for a check of the node itself. */
   serviceId: string;
   status: CheckStatus;
+  /** True if IBRL has registered the check before a stop (marks.ts). */
+  isMark?: boolean;
 }
 
 export interface NodeService {
@@ -160,7 +162,7 @@ export interface ServiceInstance {
   port: number;
   tags: string[];
   meta: Record<string, string>;
-  /** The checks of this service and all node checks, including serfHealth. */
+  /** The checks of this service and all node checks, including serfHealth. IBRL's own mark is left out (marks.ts). */
   checks: { id: string; status: CheckStatus }[];
   /** True if a check of the service, rather than of its node, has the status `warning`. */
   hasOwnWarning?: true;

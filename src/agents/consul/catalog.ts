@@ -14,6 +14,7 @@ import type {
   ServerCoordinates,
   ServiceInstance,
 } from "./api.js";
+import { isMark } from "./marks.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 import type { Field } from "../../base/fields.js";
 
@@ -169,11 +170,17 @@ const check = json.mapped(
   },
 );
 
+/** A mark can be undone, so it must not look like the failure of a policy's target. */
+const checksWithoutMark = json.mapped(json.array(json.anyObject), (all) =>
+  all.filter((one) => !isMark(one)).map((one) => check.read(one)),
+);
+
 const nodeCheck = json.object({
   id: json.at("CheckID", json.text),
   name: json.at("Name", json.stringOrEmpty),
   serviceId: json.at("ServiceID", json.stringOrEmpty),
   status: json.at("Status", checkStatus),
+  isMark: json.at("", json.mapped(json.anyObject, isMark)),
 });
 
 const nodeServices = json.property(
@@ -218,11 +225,11 @@ const instance = json.mapped(
       meta: json.at("Meta", stringRecord),
     }),
     /** A malformed check invalidates the whole instance, because the node could look healthy without that check. */
-    Checks: json.array(check),
+    Checks: checksWithoutMark,
   }),
   ({ Node, Service, Checks, zoneOfNode, serviceZone, hasOwnWarning }): ServiceInstance => ({
     nodeAddress: Node.address,
-    checks: [...Checks],
+    checks: Checks,
     ...zoneOfNode,
     ...omitUndefined({ serviceZone, hasOwnWarning }),
     ...Node,

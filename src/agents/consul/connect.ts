@@ -6,13 +6,15 @@ import type { CallOptions, ConsulApi, ConsulDiagnostics, ConsulOperator, ConsulS
 import { catalogCalls } from "./catalog.js";
 import { type ConnectRoot, readConnectRoots } from "./connect-ca.js";
 import { kvCalls } from "./kv.js";
+import { type ConsulMarks, markCalls } from "./marks.js";
 import { deniedWrites, type WriteTarget } from "./permissions.js";
 import type { ConsulSettings } from "./settings.js";
 import { type ConnectOptions, Transport } from "./transport.js";
 
 export type { ConnectOptions };
 
-export interface ConsulConnection extends ConsulApi, ConsulDiagnostics, ConsulOperator, ConsulSessions, ConsulWan {
+export interface ConsulConnection
+  extends ConsulApi, ConsulDiagnostics, ConsulMarks, ConsulOperator, ConsulSessions, ConsulWan {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
   deniedWrites(targets: readonly WriteTarget[], options?: CallOptions): Promise<WriteTarget[]>;
@@ -34,5 +36,6 @@ export function connectConsul(settings: ConsulSettings, options: ConnectOptions 
     ...agentCalls(transport),
     ...catalogCalls(transport),
     ...kvCalls(transport),
+    ...markCalls(transport),
   };
 }

@@ -4,8 +4,8 @@ import { type CallOptions, ConsulError } from "./api.js";
 import type { Transport } from "./transport.js";
 
 export interface WriteTarget {
-  resource: "key" | "session" | "node" | "acl";
-  /** The key, the node, or the node of the session. It is empty for `acl`. */
+  resource: "key" | "session" | "node" | "service" | "acl";
+  /** The key, the node, the service, or the node of the session. It is empty for `acl`. */
   name: string;
 }
 

@@ -59,13 +59,14 @@ export class HealthReader {
       return { problem: { code: "other-version" }, instances: undefined };
     const inTasks = taskProblem(allocation, rules, this.deps.clock.nowMs());
     const declared = [rules, ...expectedTasks(allocation, rules)].flatMap(({ services }) => services);
-    const { failure, gap, ...registry } = await this.#readRegistry(allocation, declared, reading);
+    const { failure, gap, rotation, ...registry } = await this.#readRegistry(allocation, declared, reading);
     const instances = registry.instances.map((one) => this.#primaries.observe(allocation.id, one));
     return {
       // `task-settling` is good enough to end a move, so a failing check or a missing service takes precedence over it.
       problem: inTasks?.code === "task-settling" ? (failure ?? gap ?? inTasks) : (inTasks ?? failure ?? gap),
       // If a task is down, missing services are expected, because Nomad deregisters them. The list is then complete.
       instances: gap === undefined || inTasks?.code === "task-down" ? instances : undefined,
+      rotation,
     };
   }
 
@@ -115,7 +116,7 @@ export class HealthReader {
       consul.nodeServices(consulNode, options),
       consul.nodeChecks(consulNode, options),
     ]);
-    return { services, checks };
+    return { name: consulNode, services, checks };
   }
 
   async #readNomad({ id }: GroupAllocation, declared: readonly DeclaredService[], reading: Reading) {

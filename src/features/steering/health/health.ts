@@ -44,10 +44,20 @@ export interface WeakCheck {
   isOfNode: boolean;
 }
 
+/** Says how far an allocation is out of Consul's rotation. Its problem and its instances ignore IBRL's own marks. */
+export interface Rotation {
+  node: string;
+  /** The IDs of the services that have no maintenance check, be it IBRL's mark or that of an operator. */
+  unmarkedIds: readonly string[];
+  hasMark: boolean;
+}
+
 export interface Health {
   problem: HealthProblem | undefined;
   /** Undefined if the allocation might have instances that the reader cannot see. */
   instances: readonly Instance[] | undefined;
+  /** Absent if the allocation has no services in Consul, or if they cannot be read. */
+  rotation?: Rotation | undefined;
 }
 
 export type HealthOf = (allocation: GroupAllocation) => Health;

@@ -1,9 +1,11 @@
 /** Judges an allocation by what Consul or Nomad reports about the services that its job declares. It does no I/O. */
 import type { NodeCheck, NodeService } from "../../../agents/consul/api.js";
+import { maintenanceCheckId } from "../../../agents/consul/marks.js";
 import type { DeclaredCheck, DeclaredService, decodeCheckResults } from "../../../agents/nomad/steering/health.js";
-import { type HealthProblem, type Instance, LEVEL } from "./health.js";
+import { type HealthProblem, type Instance, LEVEL, type Rotation } from "./health.js";
 
 export interface ConsulNode {
+  name: string;
   services: readonly NodeService[];
   checks: readonly NodeCheck[];
 }
@@ -14,6 +16,12 @@ export interface RegistryHealth {
   failure?: HealthProblem;
   /** The reason why the instances or their checks might be incomplete. */
   gap?: HealthProblem;
+  rotation?: Rotation;
+}
+
+/** Nomad gives this prefix to the IDs of an allocation's services: those of the group, of its tasks and of its Connect proxies. */
+export function serviceIdPrefix(allocationId: string): string {
+  return `_nomad-task-${allocationId}`;
 }
 
 /** The checks of a node apply to all of its services. If an agent dies, only the node's own check fails. */
@@ -22,9 +30,11 @@ export function consulHealth(
   declared: readonly DeclaredService[],
   node: ConsulNode,
 ): RegistryHealth {
-  // Nomad gives this prefix to the services of the group, of its tasks and of its Connect proxies.
-  const prefix = `_nomad-task-${allocationId}`;
-  const checks = node.checks.filter(({ serviceId }) => serviceId === "" || serviceId.startsWith(prefix));
+  const prefix = serviceIdPrefix(allocationId);
+  // A marked instance would otherwise count as down, so that any sibling or replacement could stand in for it.
+  const checks = node.checks.filter(
+    ({ serviceId, isMark }) => !isMark && (serviceId === "" || serviceId.startsWith(prefix)),
+  );
   const instances = node.services
     .filter(({ id }) => id.startsWith(prefix))
     .map(({ id, name, port }) => {
@@ -43,8 +53,19 @@ export function consulHealth(
     checks.filter(({ id }) => id.startsWith("_nomad-check-")).length >= declaredChecks.length;
   return {
     instances,
+    rotation: rotationOf(prefix, node),
     ...(failing && { failure: { code: "check-failing", check: failing.name } }),
     ...(!isComplete && { gap: { code: "checks-missing", provider: "consul" } }),
+  };
+}
+
+function rotationOf(prefix: string, { name, services, checks }: ConsulNode): Rotation {
+  const own = checks.filter(({ serviceId }) => serviceId.startsWith(prefix));
+  const isInMaintenance = (serviceId: string) => own.some(({ id }) => id === maintenanceCheckId(serviceId));
+  return {
+    node: name,
+    unmarkedIds: services.map(({ id }) => id).filter((id) => id.startsWith(prefix) && !isInMaintenance(id)),
+    hasMark: own.some(({ isMark }) => isMark),
   };
 }
 

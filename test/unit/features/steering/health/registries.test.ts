@@ -10,6 +10,8 @@ describe("consulHealth", () => {
       { id: "_nomad-task-7be0-group-ledger", name: "ledger", tags: ["v16"], port: ownPort },
       { id: "ledger/member-2", name: "ledger-role", tags: ["primary"], port: otherPort },
     ];
-    expect(consulHealth("7be0", [], { services, checks: [] }).instances).toMatchObject([{ service: "ledger", tags }]);
+    expect(consulHealth("7be0", [], { name: "node-1", services, checks: [] }).instances).toMatchObject([
+      { service: "ledger", tags },
+    ]);
   });
 });
