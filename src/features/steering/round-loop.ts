@@ -8,7 +8,7 @@ import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
-import type { MoveCount } from "../placement/leader/leader-gauges.js";
+import type { MoveCount } from "../placement/leader/leader-report.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
 import { addToArchive, appendToHistory } from "./round/history.js";
 import { countEndedMoves, NO_MOVES } from "./round/move-counts.js";

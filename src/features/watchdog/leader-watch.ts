@@ -108,12 +108,13 @@ export class LeaderWatch {
 
   #exportGauges(lockValue: Uint8Array | undefined): void {
     const { clock, metrics } = this.deps;
-    const { down = [], stuck, staying = [] } = parseLeaderReport(lockValue);
+    const { down = [], stuck, staying = [], moves = [] } = parseLeaderReport(lockValue);
     const frozen = this.#frozenPolicies.map((policy) => ({ policy, problem: "frozen" }));
     const ranks = lockValue === undefined ? [] : [...frozen, ...parseRankStatuses(lockValue)];
     metrics.setDown(down, clock.nowMs());
     metrics.setStuck(stuck);
     metrics.setStaying(staying);
+    metrics.setMoves(moves);
     metrics.setRanksCurrent(new Map(ranks.map(({ policy, problem }) => [policy, problem === undefined])));
   }
 }

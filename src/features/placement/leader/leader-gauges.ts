@@ -4,19 +4,13 @@
  */
 import type { Counter, Gauge, Registry } from "prom-client";
 import { metricFactories } from "../../../runtime/telemetry/metric-factories.js";
-import type { LeaderReport, StuckCounts } from "./leader-report.js";
+import type { LeaderReport, MoveCount, StuckCounts } from "./leader-report.js";
 
 export const STUCK_STATES: readonly (keyof StuckCounts)[] = ["moved-too-often", "may-live", "no-node"];
 
 const EXPORTERS =
   "The placement leader exports this metric, and if the leader is a controller, " +
   "up to five sidecars export a copy.";
-
-export interface MoveCount {
-  goal: string;
-  outcome: string;
-  count: number;
-}
 
 const MOVES = "hypercore_ibrl_allocation_moves_total";
 

@@ -20,6 +20,12 @@ export interface NamespacePermission {
   permission?: string | undefined;
 }
 
+export interface MoveCount {
+  goal: string;
+  outcome: string;
+  count: number;
+}
+
 export interface LeaderReport {
   /** The leader runs on this Consul node. */
   host?: string | undefined;
@@ -31,14 +37,16 @@ export interface LeaderReport {
   stuck?: StuckCounts | undefined;
   /** The number of allocations that stay for each reason. */
   staying?: readonly { reason: string; count: number }[] | undefined;
+  /** The number of moves that have ended under this leader. */
+  moves?: readonly MoveCount[] | undefined;
   /** The tested namespaces, among those with jobs that follow their ranks. */
   namespaces?: readonly NamespacePermission[] | undefined;
   /** The jobs that the leader rebalances without a key. */
   selection?: Selection | undefined;
 }
 
-/** Each reason becomes a series of a gauge. */
-const MAX_STAY_REASONS = 100;
+/** Each entry of `staying` and `moves` becomes a series of a metric. */
+const MAX_SERIES = 100;
 
 const downWorkload = json.object({ id: json.string, name: json.string, reason: json.string, sinceMs: json.time });
 const leaderReport = json.object({
@@ -47,7 +55,8 @@ const leaderReport = json.object({
   pausedUntilMs: json.lenient(json.time),
   down: json.lenient(json.array(downWorkload, MAX_DOWN_WORKLOADS)),
   stuck: json.lenient(json.object({ "moved-too-often": json.count, "may-live": json.count, "no-node": json.count })),
-  staying: json.lenient(json.array(json.object({ reason: json.text, count: json.count }), MAX_STAY_REASONS)),
+  staying: json.lenient(json.array(json.object({ reason: json.text, count: json.count }), MAX_SERIES)),
+  moves: json.lenient(json.array(json.object({ goal: json.text, outcome: json.text, count: json.count }), MAX_SERIES)),
   namespaces: json.lenient(
     json.array(json.object({ name: json.text, refusal: json.textOrAbsent, permission: json.textOrAbsent })),
   ),

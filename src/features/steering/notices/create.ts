@@ -23,7 +23,7 @@ const INTERVAL_MS = 20_000;
 export interface SteeringParts {
   ranks: Pick<RankKeeper, "status" | "inventory" | "current" | "targetOf" | "areWritesBehind">;
   planner: Pick<MovePlanner, "jobs" | "limit" | "stays">;
-  rounds: Pick<RoundLoop, "stays">;
+  rounds: Pick<RoundLoop, "stays" | "moveCounts">;
   guard: UpdateGuard;
   health: HealthReader;
   leads: () => string | undefined;
@@ -71,7 +71,11 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   const permissions = new NamespacePermissions({ nomad, jobs: planner.jobs, ownNamespace, clock });
   const testPermissions = (signal: AbortSignal) =>
     permissions.update(leads() === undefined ? [] : planner.jobs.names, signal);
-  lock.addReport(() => ({ staying: countByReason(rounds.stays), namespaces: permissions.results() }));
+  lock.addReport(() => ({
+    staying: countByReason(rounds.stays),
+    moves: rounds.moveCounts,
+    namespaces: permissions.results(),
+  }));
   return {
     notices: onTick(clock, INTERVAL_MS, (signal) => keeper.round(signal), consulHealth.health("consul notices")),
     failovers: onTick(clock, INTERVAL_MS, (signal) => failovers.round(signal), consulHealth.health("consul failovers")),

@@ -1,5 +1,5 @@
 /** Counts the moves that have ended, by goal and outcome. It does no I/O. */
-import type { MoveCount } from "../../placement/leader/leader-gauges.js";
+import type { MoveCount } from "../../placement/leader/leader-report.js";
 import { GOALS, type LedgerAction } from "../ledger.js";
 
 const EVACUATION = "evacuation";

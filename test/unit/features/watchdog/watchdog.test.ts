@@ -191,6 +191,7 @@ describe("Watchdog", () => {
         down: [{ id: "ibrl-1", name: "web", reason: "exit 1", sinceMs: 0 }],
         stuck: { "moved-too-often": 1, "may-live": 0, "no-node": 0 },
         staying: [{ reason: "call-failed", count: 250 }],
+        moves: [{ goal: "spread", outcome: "missed", count: 7 }],
       };
       await runFor(80);
       expect(await samples()).toEqual(
@@ -200,6 +201,7 @@ describe("Watchdog", () => {
           'hypercore_ibrl_workload_down_seconds{id="ibrl-1",workload="web",reason="exit 1"} 70',
           'hypercore_ibrl_workloads_stuck{state="moved-too-often"} 1',
           'hypercore_ibrl_allocations_staying{reason="call-failed"} 250',
+          'hypercore_ibrl_allocation_moves_total{goal="spread",outcome="missed"} 7',
         ]),
       );
       Object.assign(world, change);
