@@ -1,5 +1,6 @@
 /** Runs commands on a host without agents, which has only the address of another host's Consul. */
 import { spawn } from "node:child_process";
+import { once } from "node:events";
 import { finished, plainEnvironment } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { saveLogs } from "../harness/kept-logs.js";
@@ -22,6 +23,21 @@ afterAll(() => lab?.end(), TIMEOUT_MS);
 const run = (host: Host, command: string, ...variables: string[]) =>
   host.exec("env", ...variables, process.execPath, `${host.project}/bin/run.js`, ...command.split(" "));
 const NO_SIDECAR = { code: 1, stderr: expect.stringContaining("no sidecar answers") as string };
+/** There is one command for each way in which the code calls a sidecar. */
+const COMMANDS_THAT_CAN_CALL_A_SIDECAR = [
+  "cluster faults --fail-on=bad",
+  "cluster list --strict",
+  "cluster logs web --follow",
+  "cluster run --image-ref=backup:2",
+  "cluster spawn --image-ref=nginx:1.27 --policy=stored-one",
+  "cluster stop web",
+  "cluster usage web",
+  "policy rank cost-optimized --record",
+  "policy remove stored-one",
+  "probe 127.0.0.1 --count=1",
+  "probe 127.0.0.1 --scan",
+  "trust attest",
+];
 
 test(
   "reading commands: read Consul, and do not mention the missing sidecar",
@@ -36,10 +52,34 @@ test(
 );
 
 test(
+  "all commands: do not connect to another program that has the sidecar's default port",
+  async () => {
+    const script = `require("net").createServer((socket) => { console.log("connection"); socket.destroy(); })
+      .listen(8000, "127.0.0.1", () => console.log("listening"))`;
+    const [program = "", ...args] = [...laptop.space.prefix, process.execPath, "-e", script];
+    const stranger = spawn(program, args);
+    const listening = once(stranger.stdout, "data");
+    const ended = finished(stranger);
+    try {
+      await listening;
+      for (const command of COMMANDS_THAT_CAN_CALL_A_SIDECAR) await run(laptop, command, "NOMAD_TOKEN=example");
+    } finally {
+      stranger.kill();
+    }
+    expect((await ended).stdout).toBe("listening\n");
+  },
+  TIMEOUT_MS,
+);
+
+test(
   "reading commands: fail if a sidecar is named, or if the command is a check",
   async () => {
-    for (const flag of ["--grpc-addr=127.0.0.1:8000", "--strict", "--fail-on=bad"])
-      expect(await run(laptop, `cluster metrics ${flag}`)).toMatchObject(NO_SIDECAR);
+    for (const flag of ["--strict", "--fail-on=bad"])
+      expect(await run(laptop, `cluster metrics ${flag}`)).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining("add --consul") as string,
+      });
+    expect(await run(laptop, "cluster metrics --grpc-addr=127.0.0.1:8000")).toMatchObject(NO_SIDECAR);
     expect(await run(laptop, "cluster list", "IBRL_GRPC_ADDR=127.0.0.1:8000")).toMatchObject(NO_SIDECAR);
   },
   TIMEOUT_MS,

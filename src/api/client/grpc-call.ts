@@ -8,6 +8,8 @@ import { diagnoseWrongPort } from "./wrong-port.js";
 
 type CalledMethod<Q, S> = MethodDefinition<Q, S> & { access?: AccessLevel };
 
+type CallHeaders = Readonly<Record<string, string>>;
+
 export interface CallOptions {
   /** The HOST:PORT of a sidecar's gRPC server. */
   address: string;
@@ -18,7 +20,9 @@ export interface CallOptions {
   /**
    * The headers that carry the caller's tokens (caller.ts). Without TLS, they must be sent only to a loopback address.
    */
-  headers?: Readonly<Record<string, string>>;
+  headers?: CallHeaders;
+  /** Runs before each call, and resolves with the headers to send. If it rejects, nothing is sent. */
+  approveCall?: ((headers: CallHeaders) => Promise<CallHeaders>) | undefined;
   signal?: AbortSignal;
   /** Runs for each response from a sidecar of `hypercore dev`. */
   onDevCluster?: (() => void) | undefined;
@@ -46,26 +50,25 @@ export async function* streamOverGrpc<Q, S>(
 /** A connection that can be used for many calls. Each call rejects with ApiError. */
 export class GrpcConnection {
   protected readonly client: Client;
-  readonly #metadata = new Metadata();
 
   constructor(
     private readonly options: CallOptions,
     maxBytes: number,
   ) {
-    const { address, tls, headers = {}, quiet } = options;
+    const { address, tls, quiet } = options;
     if (quiet === true) silenceGrpcLog();
-    for (const [name, value] of Object.entries(headers)) this.#metadata.set(name, value);
     this.client = new Client(address, createChannelCredentials(address, tls), {
       ...channelOptions(address, tls),
       "grpc.max_receive_message_length": maxBytes,
     });
   }
 
-  call<Q, S>(
+  async call<Q, S>(
     { path, requestSerialize, responseDeserialize, access }: CalledMethod<Q, S>,
     request: Q,
     deadline: number,
   ): Promise<S> {
+    const metadata = await this.#approvedMetadata();
     return new Promise<S>((resolve, reject) => {
       const done = (error: ServiceError | null, response?: S) => {
         removeListener();
@@ -77,7 +80,7 @@ export class GrpcConnection {
         requestSerialize,
         responseDeserialize,
         request,
-        this.#metadata,
+        metadata,
         { deadline },
         done,
       );
@@ -94,7 +97,8 @@ export class GrpcConnection {
     firstMs?: number,
   ): AsyncGenerator<S> {
     const [serialize, deserialize] = [requestSerialize, responseDeserialize];
-    const stream = this.client.makeServerStreamRequest(path, serialize, deserialize, request, this.#metadata);
+    const metadata = await this.#approvedMetadata();
+    const stream = this.client.makeServerStreamRequest(path, serialize, deserialize, request, metadata);
     stream.once("metadata", this.#onHeaders);
     const removeListener = onAbort(signal, () => stream.cancel());
     const timeout = { code: status.DEADLINE_EXCEEDED, details: `no answer in ${Number(firstMs) / 1_000} s` };
@@ -120,6 +124,14 @@ export class GrpcConnection {
       removeListener();
       stream.cancel();
     }
+  }
+
+  /** grpc-js connects only for the first call, so a refusal here leaves the address untouched. */
+  async #approvedMetadata(): Promise<Metadata> {
+    const { headers = {}, approveCall } = this.options;
+    const metadata = new Metadata();
+    for (const [name, value] of Object.entries((await approveCall?.(headers)) ?? headers)) metadata.set(name, value);
+    return metadata;
   }
 
   readonly #onHeaders = (headers: Metadata): void => {

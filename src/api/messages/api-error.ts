@@ -13,6 +13,8 @@ export const OVER_LIMIT_TRAILER = "ibrl-over-limit";
 const ERROR_MESSAGES = {
   /** Nothing listens at the address, or the sidecar is shutting down. */
   unreachable: "no sidecar answers at ADDRESS",
+  /** The command has not made the call, because any program can have that port on a workstation. */
+  "not-named": "this host looks like a workstation, so the command does not call ADDRESS by default",
   /** Only one of client and server uses TLS, or a certificate was rejected. */
   tls: "no TLS connection with ADDRESS",
   /** The call exceeded the server's call limits. */

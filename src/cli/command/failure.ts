@@ -117,21 +117,21 @@ function adviceOf(error: Error): readonly string[] {
   return advice === undefined ? (CONSUL_ADVICE[code as ConsulErrorCode] ?? []) : [advice];
 }
 
-/** A workstation is not meant to have a sidecar, so its user is sent to Consul or to a node. */
-function workstationAdvice(error: Error, { id, args = {}, flags, baseFlags }: CommandFlags): string[] | undefined {
+/** A workstation is not meant to have a sidecar or a key, so its user is sent to Consul or to a node. */
+function workstationAdvice(error: Error, command: CommandFlags): string[] | undefined {
   const code = codeOf(error);
+  if (code === "no-identity" && isWorkstation()) return [taskAdviceFor(command)];
   const lacksSidecar =
     error.name === "ApiError" && code === "unreachable" && (error as ApiError).address === DEFAULT_SIDECAR_ADDRESS;
-  const canReadConsul = lacksSidecar && "consul" in { ...baseFlags, ...flags };
-  if (canReadConsul && !process.env["CONSUL_HTTP_ADDR"]) return UNKNOWN_HOST_ADVICE;
-  if (id === undefined || !(lacksSidecar || code === "no-identity") || !isWorkstation()) return undefined;
-  if (canReadConsul) return [USE_CONSUL_ADVICE];
-  return [
-    taskAdvice(
-      id.replaceAll(":", " "),
-      Object.values(args).some(({ required }) => required),
-    ),
-  ];
+  const canReadConsul = "consul" in { ...command.baseFlags, ...command.flags };
+  return lacksSidecar && canReadConsul && !process.env["CONSUL_HTTP_ADDR"] ? UNKNOWN_HOST_ADVICE : undefined;
+}
+
+export function taskAdviceFor({ id = "", args = {} }: CommandFlags): string {
+  return taskAdvice(
+    id.replaceAll(":", " "),
+    Object.values(args).some(({ required }) => required),
+  );
 }
 
 function codeOf(error: Error): string | undefined {

@@ -12,19 +12,19 @@ export function isOtherHost(host: string): boolean {
   return !["0.0.0.0", "::", hostname().toLowerCase(), ...ownAddresses()].includes(host.toLowerCase());
 }
 
-export function consulHostOf(env: Environment): string | undefined {
+/** Returns the host that the variable names, which is this one if it is not set. Returns undefined if it is invalid. */
+export function agentHostOf(env: Environment, variable: "CONSUL_HTTP_ADDR" | "NOMAD_ADDR"): string | undefined {
   try {
-    const { host, socketPath } = addressFromEnv(env, "CONSUL_HTTP_ADDR", "127.0.0.1:8500", false);
-    return socketPath === null ? host : "localhost";
+    return addressFromEnv(env, variable, "127.0.0.1").host;
   } catch {
     // An invalid variable must not stop a command that reads from a sidecar.
     return undefined;
   }
 }
 
-/** A node talks to its own Consul agent, so a CONSUL_HTTP_ADDR that names another host marks a workstation. */
+/** Guesses from CONSUL_HTTP_ADDR alone, which is enough to choose an error's advice. findHostRole() asks Consul. */
 export function isWorkstation(env: Environment = process.env): boolean {
-  const host = env["CONSUL_HTTP_ADDR"] ? consulHostOf(env) : undefined;
+  const host = agentHostOf(env, "CONSUL_HTTP_ADDR");
   return host !== undefined && isOtherHost(host);
 }
 

@@ -7,15 +7,14 @@ import { isDeepStrictEqual } from "node:util";
 import type { Interfaces } from "@oclif/core";
 import { messageWithSource, parsePathSetting, SettingsError } from "../../base/node/setting-text.js";
 import { ApiError } from "../../api/messages/api-error.js";
-import { fallsBackToConsul } from "./consul-fallback.js";
+import { type CommandNeeds, defaultSidecarRules } from "./default-sidecar.js";
 import { safeJson } from "../terminal/printable.js";
 import { BaseCommand, type FlagValues } from "./base-command.js";
-import { describeFailure, UsageError } from "./failure.js";
+import { describeFailure, taskAdviceFor, UsageError } from "./failure.js";
 import { withProgramName } from "./program-name.js";
-import { devClusterWarning, lineWithDevToken, reachesDevCluster, refuseDevCluster } from "./flags/dev-cluster.js";
-import { isWorkstation } from "./other-host.js";
+import { lineWithDevToken } from "./flags/dev-cluster.js";
 import { withoutSecrets } from "./flags/secrets.js";
-import type { SidecarFlags } from "./flags/sidecar-flags.js";
+import type { SourceFlags } from "./flags/flags.js";
 
 export abstract class PlainCommand extends BaseCommand {
   static override enableJsonFlag = true;
@@ -124,34 +123,18 @@ export abstract class PlainCommand extends BaseCommand {
     }
     const isSidecarNamed = typed.has("grpc-addr") || this.#variableByFlag.has("--grpc-addr");
     if ("grpc-addr" in others && !isSidecarNamed)
-      await this.#chooseCluster(others, "consul" in { ...baseFlags, ...flags });
+      Object.assign(others, defaultSidecarRules(others as SourceFlags, this.#needs(others)));
     return parsed;
   }
 
-  /** Completes the flags of a command whose user has named no sidecar. Rejects with UsageError. */
-  async #chooseCluster(flags: Record<string, unknown>, hasConsulFlag: boolean): Promise<void> {
-    if (hasConsulFlag) allowConsulFallback(flags, this.acceptsLocalAgent);
-    if (flags["consul"] || !isWorkstation()) return;
-    if (this.changesCluster || flags["record"])
-      await refuseDevCluster(flags as SidecarFlags, hasConsulFlag && !flags["record"]);
-    else flags["onDevCluster"] = devClusterWarning(hasConsulFlag);
+  /** A check must fail if its sidecar is down, and only a sidecar can record a decision. */
+  #needs({ strict, "fail-on": failOn, record }: Record<string, unknown>): CommandNeeds {
+    const canUseConsul = "consul" in { ...this.ctor.baseFlags, ...this.ctor.flags } && !record;
+    return {
+      usesConsul: canUseConsul ? (strict || failOn ? "by-flag" : "automatic") : "never",
+      acceptsLocalAgent: this.acceptsLocalAgent,
+      changesCluster: this.changesCluster || Boolean(record),
+      taskAdvice: taskAdviceFor(this.ctor),
+    };
   }
-}
-
-/** A check must fail if its sidecar is down, and only a sidecar can record a decision. */
-const FLAGS_WITHOUT_FALLBACK = ["strict", "fail-on", "record"];
-
-/** A tunnel to the default address needs only a token. */
-const CONSUL_VARIABLES = ["CONSUL_HTTP_ADDR", "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"];
-
-/** Adds the two fallbacks of SourceFlags. They decide only when they are called, because some commands work offline. */
-function allowConsulFallback(flags: Record<string, unknown>, acceptsLocalAgent: boolean): void {
-  if (FLAGS_WITHOUT_FALLBACK.some((name) => flags[name])) return;
-  const hasConsulVariable = CONSUL_VARIABLES.some((name) => process.env[name]);
-  // A node's own agent needs no variable. Beside `npm start`, the default address can belong to a real cluster instead.
-  flags["usesConsulIfRefused"] = async () => hasConsulVariable || !(await reachesDevCluster(flags as SidecarFlags));
-  if (!hasConsulVariable) return;
-  let decision: Promise<boolean> | undefined;
-  flags["fallsBackToConsul"] = () =>
-    (decision ??= fallsBackToConsul(String(flags["grpc-addr"]), process.env, { acceptsLocalAgent }));
 }

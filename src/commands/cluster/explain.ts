@@ -53,7 +53,7 @@ export default class ClusterExplain extends PlainCommand {
     const { args, flags } = await this.parse(ClusterExplain);
     return withPlacementSource(flags, async (source) => {
       const nodes = await readNodes(source);
-      const context = { source, nodes, sourceArguments: sourceArgumentsOf(flags) };
+      const context = { source, nodes, sourceArguments: sourceArgumentsOf(flags, this.argv) };
       if (args.decision === undefined) {
         const overview = await this.#explainJobs(await listRankedJobs(source, flags.namespace), context);
         this.log(jobOverviewText(overview.jobs, stdoutTableOptions()));
@@ -93,10 +93,13 @@ export default class ClusterExplain extends PlainCommand {
   }
 }
 
-/** Returns the flags that choose the cluster, for the commands that the output suggests. */
-function sourceArgumentsOf(flags: SourceFlags): string[] {
+/**
+ * Returns the flags that choose the cluster, for the commands that the output suggests. A typed default stays, because a
+ * workstation reads Consul without it.
+ */
+function sourceArgumentsOf(flags: SourceFlags, argv: readonly string[]): string[] {
   const given = (["datacenter", "grpc-addr", "tls-ca", "tls-cert", "tls-key", "tls-server-name"] as const).filter(
-    (name) => flags[name] !== sourceFlags[name].default,
+    (name) => flags[name] !== sourceFlags[name].default || argv.some((word) => word.startsWith(`--${name}`)),
   );
   return [...(flags.consul ? ["--consul"] : []), ...given.map((name) => `--${name}=${flags[name]}`)];
 }

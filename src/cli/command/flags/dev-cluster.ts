@@ -7,39 +7,33 @@ import { basename, delimiter, dirname, relative } from "node:path";
 import type { ApiError } from "../../../api/messages/api-error.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import { UsageError } from "../failure.js";
-import { consulHostOf } from "../other-host.js";
 import { type SidecarFlags, sidecarFromFlags } from "./sidecar-flags.js";
-import { printWarning } from "../../terminal/wrap.js";
 
-/** Returns a function that prints the warning at its first call. */
-export function devClusterWarning(hasConsulFlag: boolean): () => void {
-  let hasWarned = false;
-  return () => {
-    if (hasWarned) return;
-    hasWarned = true;
-    const advice = hasConsulFlag ? ` To read the cluster at ${consulHostOf(process.env)}, add --consul.` : "";
-    printWarning(
-      `reading the local cluster of \`npm start\` or \`hypercore dev\`, and not the one of CONSUL_HTTP_ADDR.${advice}`,
-    );
-  };
-}
-
-/** Resolves with true if the sidecar of these flags belongs to the local cluster. */
+/** Resolves with true if the sidecar of these flags belongs to the local cluster. The call carries no token. */
 export async function reachesDevCluster(flags: SidecarFlags): Promise<boolean> {
   const { isDevCluster } = await import("../../../api/client/client.js");
-  return isDevCluster({ ...sidecarFromFlags(flags), quiet: true });
+  const { address, tls } = sidecarFromFlags(flags);
+  return isDevCluster({ address, tls, quiet: true });
 }
 
-/** Rejects with UsageError if the change would go to the local cluster. */
-export async function refuseDevCluster(flags: SidecarFlags, hasConsulFlag: boolean): Promise<void> {
-  if (!(await reachesDevCluster(flags))) return;
-  const host = consulHostOf(process.env);
+/** Works like reachesDevCluster, but calls the address only if a process of this user's local cluster was given it. */
+export async function isOwnDevCluster(flags: SidecarFlags): Promise<boolean> {
+  const { apiTokenFileAt } = await import("../../../dev/agents/api-token.js");
+  return apiTokenFileAt(flags["grpc-addr"]) !== undefined && reachesDevCluster(flags);
+}
+
+export function devClusterWarning(hasConsulFlag: boolean): string {
+  const advice = hasConsulFlag ? " To read that one, add --consul." : "";
+  return `reading the local cluster of \`npm start\` or \`hypercore dev\`, and not the one of CONSUL_HTTP_ADDR.${advice}`;
+}
+
+export function devClusterRefusal(address: string, hasConsulFlag: boolean): UsageError {
   const lines = [
-    `The local cluster of \`npm start\` or \`hypercore dev\` is running, but CONSUL_HTTP_ADDR names ${host}. Nothing was changed.`,
-    ...(hasConsulFlag ? [`To change the cluster at ${host}, add --consul.`] : []),
-    `To change the local cluster, add --grpc-addr ${sidecarFromFlags(flags).address}.`,
+    "The local cluster of `npm start` or `hypercore dev` is running, but your variables name another one. Nothing was changed.",
+    ...(hasConsulFlag ? ["To change the cluster of CONSUL_HTTP_ADDR, add --consul."] : []),
+    `To change the local cluster, add --grpc-addr ${address}.`,
   ];
-  throw new UsageError(lines.join("\n"));
+  return new UsageError(lines.join("\n"));
 }
 
 /**

@@ -6,6 +6,7 @@ import { checkTokenFilePath, withDefaultLoopbackHost } from "../../../agents/set
 import { parseHostAndPort, parseTokenSetting, SettingsError, trimAndUnquote } from "../../../base/node/setting-text.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { ClientTls } from "../../../api/client/client-tls.js";
+import type { CallOptions } from "../../../api/client/grpc-call.js";
 import { UsageError } from "../failure.js";
 import { DEFAULT_SIDECAR_ADDRESS, isOtherHost, warnIfTokenLeavesHost } from "../other-host.js";
 import { printWarning } from "../../terminal/wrap.js";
@@ -41,7 +42,7 @@ export const sidecarFlags = {
       "Alternatively, set NOMAD_TOKEN to a Nomad token.",
   ),
 };
-export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags> & Pick<SidecarAddress, "onDevCluster">;
+export type SidecarFlags = Interfaces.InferredFlags<typeof sidecarFlags> & Pick<SidecarAddress, "approveCall">;
 
 interface CallerTokens {
   apiToken?: string;
@@ -53,8 +54,8 @@ export interface SidecarAddress {
   address: string;
   /** The connection is unencrypted if this is undefined. */
   tls: ClientTls | undefined;
-  /** PlainCommand adds this warning if the user may mean another cluster than the sidecar's. */
-  onDevCluster?: (() => void) | undefined;
+  /** PlainCommand adds this function if the user has named no sidecar (default-sidecar.ts). */
+  approveCall?: CallOptions["approveCall"];
 }
 
 /** Returns the sidecar's address and TLS settings. Throws UsageError if the flags are invalid. */
@@ -65,13 +66,13 @@ export function sidecarFromFlags(flags: SidecarFlags): SidecarAddress {
       `--grpc-addr (IBRL_GRPC_ADDR): ${JSON.stringify(address)} is not HOST:PORT, such as 127.0.0.1:8000 or [::1]:8000`,
     );
   }
-  return { address, tls: tlsFromFlags(flags), onDevCluster: flags.onDevCluster };
+  return { address, tls: tlsFromFlags(flags), approveCall: flags.approveCall };
 }
 
 /** Returns the sidecar's address, TLS settings and authentication headers. Throws UsageError or SettingsError. */
 export function callOptionsFromFlags(flags: SidecarFlags) {
-  const { address, tls, onDevCluster, ...tokens } = sidecarAndTokensFromFlags(flags);
-  return { address, tls, onDevCluster, headers: headersOf(tokens) };
+  const { address, tls, approveCall, ...tokens } = sidecarAndTokensFromFlags(flags);
+  return { address, tls, approveCall, headers: headersOf(tokens) };
 }
 
 /**

@@ -23,7 +23,7 @@ export type LogChunk = cluster.services.api.LogChunk.$Properties;
 /** If the sidecar is busy, the call is retried after a random delay of up to this long. */
 const MAX_BUSY_RETRY_DELAY_MS = 1_000;
 
-export interface ClientOptions extends Pick<CallOptions, "tls" | "quiet" | "onDevCluster"> {
+export interface ClientOptions extends Pick<CallOptions, "tls" | "quiet" | "approveCall"> {
   /** The API token authenticates the caller to the sidecar, and the Nomad token is passed on to Nomad. */
   apiToken?: string;
   nomadToken?: string;
