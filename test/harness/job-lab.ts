@@ -61,19 +61,24 @@ export interface Layout {
 export const whyNoNewerNomad =
   isCondaPlatform() && findOnPath("micromamba", process.env) !== null ? null : "needs micromamba on x64";
 
-/** Fetches the Nomad that README asks for. It stays out of the cache of agents, from which `npm start` takes its own. */
-export async function newerNomad(): Promise<Program> {
-  const prefix = join(TEST_CACHE, `nomad-${NEWER_NOMAD}`);
+/** Fetches a package once, and returns the path of the program that has its name. */
+export async function fromCondaForge(name: string, version: string): Promise<string> {
+  const prefix = join(TEST_CACHE, `${name}-${version}`);
   if (!existsSync(prefix)) {
     mkdirSync(TEST_CACHE, { recursive: true });
     const scratch = `${prefix}-${process.pid}`;
-    const source = ["--override-channels", "--channel", "conda-forge", `nomad=${NEWER_NOMAD}`];
+    const source = ["--override-channels", "--channel", "conda-forge", `${name}=${version}`];
     await execute("micromamba", ["create", "--yes", "--quiet", "--prefix", scratch, ...source]);
     // Another test file can have fetched it meanwhile.
     if (existsSync(prefix)) rmSync(scratch, { recursive: true });
     else renameSync(scratch, prefix);
   }
-  return { name: "nomad", path: join(prefix, "bin/nomad"), version: NEWER_NOMAD };
+  return join(prefix, "bin", name);
+}
+
+/** Fetches the Nomad that README asks for. It stays out of the cache of agents, from which `npm start` takes its own. */
+export async function newerNomad(): Promise<Program> {
+  return { name: "nomad", path: await fromCondaForge("nomad", NEWER_NOMAD), version: NEWER_NOMAD };
 }
 
 /** Returns an environment in which `findBinary` finds the newer Nomad, or the usual one if this machine cannot fetch it. */
