@@ -14,6 +14,8 @@ const SETTING_OF_FLAG = {
   "beacon-events": "beacon-events",
   "notify-url-file": "notify-url-file",
   "nomad-policies": "nomad-policies",
+  rebalance: "rebalance",
+  "rebalance-except": "rebalance-except",
   "client-consul-addr": "consul-http-addr",
   "client-consul-ca": "consul-ca-file",
   "client-consul-cert": "consul-client-cert",
@@ -33,6 +35,7 @@ export default class Install extends PlainCommand {
     "Run the command again to install a new release, or to add a new client. See docs/how-to/install-as-nomad-job.md.";
   static override examples = this.examplesWith(
     "",
+    "--rebalance shop --rebalance-except shop/postgres",
     "--beacon-price 0.09 --beacon-price-to same-zone=0,other-zone=0.01 --zone-from-datacenter",
     "--url https://files.example.com/hypercore-ibrl-linux-x64.tar.gz --yes",
     "--set nomad-eligibility=on --dry-run --output ibrl/",
@@ -72,6 +75,16 @@ export default class Install extends PlainCommand {
       "Placement",
       "NAMES",
       "Placement policies to rank the clients by. Default: cost-optimized,*.",
+    ),
+    rebalance: list(
+      "Placement",
+      "NAMESPACE[/JOB]",
+      "Jobs to spread out again after an outage or a drain, with * as a wildcard. Replaces the stored list.",
+    ),
+    "rebalance-except": list(
+      "Placement",
+      "NAMESPACE[/JOB]",
+      "Jobs that are never rebalanced, even if they ask for it. Replaces the stored list.",
     ),
 
     exclude: list("Clients", "CLIENT", "Name or ID of a client that gets no sidecar. Replaces the stored list."),
@@ -124,7 +137,7 @@ function requestOf(flags: Interfaces.InferredFlags<typeof Install.flags>, releas
   const settings = new Map<string, string>();
   for (const [flag, name] of Object.entries(SETTING_OF_FLAG)) {
     const value = flags[flag as keyof typeof SETTING_OF_FLAG];
-    if (value !== undefined) settings.set(name, value);
+    if (value !== undefined) settings.set(name, Array.isArray(value) ? splitNames(value).join() : value);
   }
   if (flags["zone-from-datacenter"] !== undefined)
     settings.set("fallback-zone", flags["zone-from-datacenter"] ? "${node.datacenter}" : "");

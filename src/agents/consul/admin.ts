@@ -10,6 +10,13 @@ import { MAX_LIST_RESPONSE_BYTES, Transport } from "./transport.js";
 
 export type ConsulAdmin = ReturnType<typeof connectConsulAdmin>;
 
+export interface ConsulAclPolicy {
+  name: string;
+  rules: string;
+  /** The only datacenter in which the policy applies. Absent if it applies in all. */
+  onlyIn?: string;
+}
+
 export interface ConsulAgentConfig {
   httpPort: number | undefined;
   httpsPort: number | undefined;
@@ -45,8 +52,13 @@ export function connectConsulAdmin(settings: ConsulSettings) {
     policies: () => get("/acl/policies", json.arrayOrEmpty(listedPolicy)),
     policyRules: (id: string) => get(`/acl/policy/${id}`, json.property("Rules", json.stringOrEmpty)),
     /** Creates the policy, or replaces the one with this ID. Returns its ID. */
-    putPolicy: (policy: { id: string | undefined; name: string; description: string; rules: string }) => {
-      const body = { Name: policy.name, Description: policy.description, Rules: policy.rules };
+    putPolicy: (policy: ConsulAclPolicy & { id: string | undefined; description: string }) => {
+      const body = {
+        Name: policy.name,
+        Description: policy.description,
+        Rules: policy.rules,
+        Datacenters: [policy.onlyIn ?? []].flat(),
+      };
       return put(policy.id === undefined ? "/acl/policy" : `/acl/policy/${policy.id}`, body, policyId);
     },
     deletePolicy: (id: string) => remove(`/acl/policy/${id}`),
@@ -55,6 +67,11 @@ export function connectConsulAdmin(settings: ConsulSettings) {
     tokenSecret: (accessor: string) => get(`/acl/token/${accessor}`, secret),
     /** Returns the secret of a new token that has the policy with this ID. */
     createToken: (Description: string, ID: string) => put("/acl/token", { Description, Policies: [{ ID }] }, secret),
+    /** Gives a token one more policy, and keeps its secret. Consul takes a policy off its tokens when it is deleted. */
+    attachPolicy: async (accessor: string, ID: string) => {
+      const token = await get(`/acl/token/${accessor}`, json.anyObject);
+      await put(`/acl/token/${accessor}`, { ...token, Policies: [...policiesOfToken.read(token), { ID }] }, secret);
+    },
     deleteToken: (accessor: string) => remove(`/acl/token/${accessor}`),
 
     /** Removes a service from the catalog, or the whole node if no service is given. */
@@ -67,6 +84,7 @@ export function connectConsulAdmin(settings: ConsulSettings) {
 
 const policyId = json.property("ID", json.text);
 const secret = json.property("SecretID", json.text);
+const policiesOfToken = json.property("Policies", json.arrayOrEmpty(json.anyObject));
 const listedPolicy = json.object({ id: json.at("ID", json.text), name: json.at("Name", json.text) });
 const listedToken = json.object({
   accessor: json.at("AccessorID", json.text),

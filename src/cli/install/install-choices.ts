@@ -45,7 +45,11 @@ const CHOICES = {
     initial: [],
     isInEveryRecord: true,
     flagName: "follow-namespace",
-    flag: list("Placement", "NAME", "Additional Nomad namespace in which IBRL may move jobs to better-ranked clients."),
+    flag: list(
+      "Placement",
+      "NAME",
+      "Additional Nomad namespace in which IBRL may move the jobs that ask for it in their meta. It selects no job.",
+    ),
   }),
   datacenters: choice({
     field: json.array(json.text),

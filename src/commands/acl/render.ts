@@ -11,6 +11,7 @@ export default class AclRender extends BaseCommand {
     "The other roles are for programs that you start yourself. " +
     "Use `sidecar` for one node, or `placer` if that node's sidecar has --enable-placement. " +
     "Add `services` to a placer's token if a policy names a Consul service. " +
+    "Add `rebalance` to let a placer or a controller move jobs that have no shutdown_delay. " +
     "Use `shared` for one token on all nodes, if the nodes trust each other. " +
     "Use `controller` for `hypercore controller`, and `network` for `beacon serve`.\n\n" +
     "SECURITY.md explains what a stolen token can do.";

@@ -15,6 +15,8 @@ export const NOMAD_SINCE = {
   systemDeployments: "1.11",
   /** A workload identity may read /v1/agent/self. */
   agentReadByIdentity: "1.11.1",
+  /** The capability plan-job allows a job plan without the permission to submit jobs. */
+  planJobPermission: "1.11.2",
   /** A task may evaluate a job without the permission to submit jobs. */
   evaluateJobPermission: "1.11.3",
   /** The permission to create volumes no longer gives root on the clients (CVE-2026-7474). */

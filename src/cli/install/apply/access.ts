@@ -1,6 +1,7 @@
 /** Makes the ACL policies and tokens of an install match its plan. It writes only what differs. */
+import type { ConsulAclPolicy, ConsulAdmin } from "../../../agents/consul/admin.js";
 import type { Connections } from "../connections.js";
-import { aclName } from "../names.js";
+import { aclName, TOKEN_ROLES } from "../names.js";
 import type { Plan } from "../plan/plan.js";
 import type { Tokens } from "../stored-secrets.js";
 
@@ -20,12 +21,18 @@ export async function hasNewRules({ consulAdmin, nomad }: Connections, { rights 
 export async function grantAccess(connections: Connections, { rights, survey }: Plan): Promise<Tokens> {
   const { consulAdmin, nomad } = connections;
   const tokens = { sidecar: new Map<string, string>(), controller: new Map<string, string>() };
-  for (const { role, name, rules } of rights.consul) {
-    let id = (await consulAdmin.policies()).find((policy) => policy.name === name)?.id;
-    if (id === undefined || (await consulAdmin.policyRules(id)) !== rules)
-      id = await consulAdmin.putPolicy({ id, name, rules, description: DESCRIPTION });
-    const token = survey.tokens[role].get("consul_token") ?? (await consulAdmin.createToken(name, id));
+  for (const role of TOKEN_ROLES) {
+    const [first, ...others] = rights.consul.filter((policy) => policy.role === role);
+    if (first === undefined) continue;
+    const id = await putConsulPolicy(consulAdmin, first);
+    const token = survey.tokens[role].get("consul_token") ?? (await consulAdmin.createToken(first.name, id));
     tokens[role].set("consul_token", token);
+    for (const other of others) {
+      const otherId = await putConsulPolicy(consulAdmin, other);
+      for (const { accessor, description, policies } of await consulAdmin.tokensWithPolicy(id))
+        if (description === first.name && !policies.includes(other.name))
+          await consulAdmin.attachPolicy(accessor, otherId);
+    }
   }
   for (const policy of rights.nomad) {
     const { role, name, rules, workload } = policy;
@@ -37,6 +44,13 @@ export async function grantAccess(connections: Connections, { rights, survey }: 
     tokens[role].set("nomad_token", token);
   }
   return tokens;
+}
+
+/** Returns the policy's ID. */
+async function putConsulPolicy(consulAdmin: ConsulAdmin, policy: ConsulAclPolicy): Promise<string> {
+  const id = (await consulAdmin.policies()).find(({ name }) => name === policy.name)?.id;
+  if (id !== undefined && (await consulAdmin.policyRules(id)) === policy.rules) return id;
+  return consulAdmin.putPolicy({ ...policy, id, description: DESCRIPTION });
 }
 
 /** Deletes the install's tokens and policies, except those that the plan needs. No task may still use them. */

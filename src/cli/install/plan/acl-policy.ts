@@ -10,6 +10,7 @@ const TEMPLATES = {
   placer: ["consul-sidecar.hcl.tpl", "consul-placer.hcl.tpl"],
   controller: ["consul-controller.hcl.tpl"],
   services: ["consul-services.hcl.tpl"],
+  rebalance: ["consul-rebalance.hcl.tpl"],
   shared: ["consul-shared.hcl.tpl"],
   reader: ["consul-reader.hcl.tpl"],
   operator: ["consul-reader.hcl.tpl", "consul-operator.hcl.tpl"],

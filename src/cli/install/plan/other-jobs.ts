@@ -1,7 +1,7 @@
 /** Finds the operator's jobs that an install can affect. */
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import type { RegisteredJob } from "../../../agents/nomad/admin/ports.js";
-import { matchesGlob } from "../volumes/state-volumes.js";
+import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import { SIDECAR_JOB } from "../names.js";
 import type { Plan } from "./plan.js";
 
@@ -13,9 +13,7 @@ export function otherJobs(
 ): string[] {
   const reachesClient = ({ pool, datacenters }: RegisteredJob) =>
     clients.some(
-      (client) =>
-        (pool === "all" || pool === client.pool) &&
-        datacenters.some((pattern) => matchesGlob(client.datacenter, pattern)),
+      (client) => (pool === "all" || pool === client.pool) && allowsDatacenter(datacenters, client.datacenter),
     );
   return survey.registeredJobs
     .filter((job) => job.jobId !== SIDECAR_JOB && matches(job) && reachesClient(job))

@@ -10,7 +10,7 @@ import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
 import { type ClientSelection, clientsWithoutDeployments, selectClients } from "./clients.js";
 import { installedFiles } from "./installed.js";
-import { type Rights, rightsOf, type VolumeTask } from "./rights.js";
+import { mayMoveIn, type Rights, rightsOf, type SelectionEntries, type VolumeTask } from "./rights.js";
 import { planSecrets, type SecretsPlan } from "./secrets.js";
 import {
   type Files,
@@ -47,6 +47,10 @@ export interface Plan {
   /** True if this run turns placement off. */
   endsPlacement: boolean;
   volumeTask: VolumeTask;
+  /** Empty without controllers. */
+  selection: SelectionEntries;
+  /** True if the controllers can plan the selected jobs without the permission to submit jobs. */
+  hasPlanCapability: boolean;
   /** Jobs in these namespaces ask to be moved, but the controllers lack the permission. */
   unservedNamespaces: readonly string[];
   expectsRanks: boolean;
@@ -89,12 +93,18 @@ export function planInstall({ survey, installId, release, choices, files, consul
     clientsWithoutDeployments(survey, choices).length === 0;
   const volumeTask = volumeTaskOf(survey, choices, nomadVersion);
   const { hasPlacement, followNamespaces } = choices;
+  const selection = hasPlacement ? parsed.placement.selection : { include: [], except: [] };
+  const hasPlanCapability = [...survey.serverVersions, ...survey.clients.map(({ version }) => version)].every(
+    (version) => nomadHas("planJobPermission", version),
+  );
   const rights = rightsOf({
     ...survey,
     installId,
     nomadVersion,
     hasPlacement,
     followNamespaces,
+    selection,
+    hasPlanCapability,
     writesMetadata: parsed.nomadMetadata,
     volumeTask,
   });
@@ -140,9 +150,13 @@ export function planInstall({ survey, installId, release, choices, files, consul
     controllers: hasPlacement ? Math.min(2, clients.wanted.length) : 0,
     endsPlacement: survey.record?.choices?.hasPlacement === true && !hasPlacement,
     volumeTask,
+    selection,
+    hasPlanCapability,
     unservedNamespaces:
       hasPlacement && survey.nomadHasAcls
-        ? survey.movingNamespaces.filter((name) => name !== survey.namespace && !followNamespaces.includes(name))
+        ? survey.movingNamespaces.filter(
+            (name) => !mayMoveIn(name, { namespace: survey.namespace, followNamespaces, selection }),
+          )
         : [],
     /** A pattern can match no policy, and then there are no ranks to wait for. */
     expectsRanks: hasPlacement && parsed.placement.rankedPolicies.some((entry) => !isPattern(entry)),

@@ -1,6 +1,7 @@
 /** Finds the reasons for which `hypercore install` changes nothing. Each is a sentence or two, with the fix. */
 import type { SubmittedJob } from "../../../agents/nomad/admin/jobs.js";
 import { hasAllPoolsBug, NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
+import { parseEntry } from "../../../agents/nomad/steering/selection.js";
 import { holdsOn, holdText } from "../../../agents/nomad/steering/stuck-job.js";
 import { listText, someNames } from "../../../base/text/figure-text.js";
 import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
@@ -21,7 +22,7 @@ import type { InstallRequest } from "./choices.js";
 import { type Plan, volumesOf } from "./plan.js";
 import { portConflicts } from "./ports.js";
 import { MAX_VARIABLE_BYTES } from "./secrets.js";
-import { settingOfFile } from "./settings.js";
+import { settingOfFile, variableOf } from "./settings.js";
 
 /** Throws CommandError if there is a reason. */
 export function refuseFor(reasons: readonly string[]): void {
@@ -41,6 +42,7 @@ export function refusalsOf(plan: Plan, request: InstallRequest): string[] {
     ...memoryRefusals(plan),
     ...sizeRefusals(plan),
     ...placementRefusals(plan),
+    ...selectionRefusals(plan),
     ...holdRefusals(plan),
   ];
 }
@@ -204,6 +206,19 @@ function* placementRefusals({ survey, choices, parsed, endsPlacement }: Plan): G
     "not in its own --nomad-policies. Pass the same policies with --nomad-policies, " +
     "or add --no-placement."
   );
+}
+
+/** Checks only what this run adds, so that a namespace which was deleted since does not block an update. */
+function* selectionRefusals({ survey, choices, parsed }: Plan): Generator<string> {
+  const { include, except } = parsed.placement.selection;
+  for (const [flag, entries] of Object.entries({ rebalance: include, "rebalance-except": except })) {
+    const stored = survey.record?.choices?.settings[variableOf(flag)]?.split(",") ?? [];
+    const added = entries.filter((entry) => !stored.includes(entry));
+    if (added.length > 0 && !choices.hasPlacement) yield `--${flag} needs the controllers. Add --placement.`;
+    for (const { namespace } of added.map(parseEntry))
+      if (!namespace.includes("*") && !survey.namespaces.includes(namespace))
+        yield `--${flag}: The Nomad namespace ${namespace} does not exist. To name a job, write NAMESPACE/JOB.`;
+  }
 }
 
 /** Returns the names and patterns in the lock, unless a controller holds it. */

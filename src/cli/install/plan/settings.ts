@@ -11,7 +11,7 @@ import { CA_AND_PROXY_VARIABLES } from "../../../agents/settings.js";
 import { checkBind } from "../../../api/guard/bind-address.js";
 import { hostPortText } from "../../../base/text/figure-text.js";
 import { nearestName } from "../../../base/text/nearest-name.js";
-import { checkRankedNames } from "../../../features/placement/config.js";
+import { checkRankedNames, checkSelection } from "../../../features/placement/config.js";
 import { shippedPolicies } from "../../../features/placement/packaged-files.js";
 import { PLACEMENT_SETTINGS } from "../../../features/placement/settings.js";
 import { readOperatorKeys } from "../../../runtime/settings/key-files.js";
@@ -175,6 +175,7 @@ export function parseSettings(settings: Settings, files: Files) {
   const problem = parsed.capabilities.map(capabilityNameError).find(Boolean);
   if (problem !== undefined) throw new SettingsError("--capability", problem);
   checkRankedNames(parsed.placement.rankedPolicies);
+  checkSelection(parsed.placement.selection);
   for (const [server, bind] of [
     ["grpc", parsed.grpcBind],
     ["http", parsed.httpBind],

@@ -16,6 +16,7 @@ import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason } from "../plan/some-names.js";
 import { newClientLines, obstacleLines } from "./new-clients.js";
+import { rebalancingAccessLines } from "./rebalancing.js";
 import { interfaceRisks, otherRisks, portRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";
 
@@ -226,7 +227,8 @@ function certificateLines({ tasks }: Plan, { nowMs }: PlanDetails): string[] {
   });
 }
 
-function accessLines({ survey, choices, parsed, controllers, volumeTask }: Plan) {
+function accessLines(plan: Plan) {
+  const { survey, choices, parsed, controllers, volumeTask } = plan;
   if (!survey.consulHasAcls && !survey.nomadHasAcls) return ["Without ACLs, every task has all permissions."];
   const namespaces = [...new Set([survey.namespace, ...choices.followNamespaces])];
   return [
@@ -236,6 +238,7 @@ function accessLines({ survey, choices, parsed, controllers, volumeTask }: Plan)
       "Controllers: elect a leader, rank the clients for Nomad's scheduler, and read all services. " +
         "Nomad has no narrower permissions, so they can also drain any client, and run or stop any job " +
         `in the ${namespaces.length === 1 ? "namespace" : "namespaces"} ${listText(namespaces)}.`,
+    ...rebalancingAccessLines(plan),
     volumeTask !== "none" &&
       `The helper task: read and evaluate the jobs in the namespace ${survey.namespace}` +
         (volumeTask === "creates" ? ", and create volumes." : "."),
@@ -246,6 +249,6 @@ function unservedLines({ unservedNamespaces }: Plan): Line[] {
   return [
     unservedNamespaces.length > 0 &&
       `Jobs in ${listText(unservedNamespaces)} have opted in to automatic moves, ` +
-        "but IBRL will not move them unless you add --follow-namespace.",
+        "but IBRL will not move them unless you add --follow-namespace or --rebalance for their namespace.",
   ];
 }

@@ -6,7 +6,7 @@ import { clientsWithoutDeployments } from "../plan/clients.js";
 import type { Plan } from "../plan/plan.js";
 import { wayBackText } from "./outcome.js";
 
-export function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion }: Plan) {
+export function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersion, selection }: Plan) {
   const { consulHasAcls, nomadHasAcls, namespace } = survey;
   const hasSecrets = consulHasAcls || tasks.sidecar.files.size > 0;
   const rights = nomadHas("privateWorkloadIdentities", nomadVersion)
@@ -20,6 +20,10 @@ export function tokenRisks({ survey, tasks, controllers, volumeTask, nomadVersio
       "The controllers' tokens are exposed to root on any client where Nomad places a controller, " +
         `and to anyone with ${rights} in the namespace ${namespace}. ` +
         "To install without controllers, add --no-placement.",
+    consulHasAcls &&
+      selection.include.length > 0 &&
+      "With --rebalance, the controllers' Consul token can impersonate or redirect any service that it may write, " +
+        "also in a service mesh. Consul has no narrower permission.",
     !nomadHasAcls && hasSecrets && "Nomad has no ACLs, so anyone who can reach its API can read the tokens and files.",
     nomadHasAcls &&
       volumeTask === "creates" &&
@@ -90,6 +94,6 @@ export function otherRisks({ survey, choices, parsed, controllers }: Plan) {
       "The controllers will mark clients with a bad network as ineligible.",
     controllers > 0 &&
       survey.otherPlacers.length > 0 &&
-      "Your other sidecars with --enable-placement must use the same --nomad-policies.",
+      "Your other sidecars with --enable-placement must use the same --nomad-policies, --rebalance and --rebalance-except.",
   ];
 }

@@ -2,6 +2,7 @@
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { NomadError } from "../../../agents/nomad/api.js";
+import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import type { NomadVolumes, VolumeClient } from "../../../agents/nomad/volumes.js";
 import { STATE_VOLUME } from "../../../features/placement/install/scope.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -112,11 +113,6 @@ function hasDynamicVolumes({ version }: VolumeClient): boolean {
 
 function canRunJob(client: VolumeClient, { datacenters, pool }: VolumeRequest): boolean {
   const isInPool = pool === "all" || pool === client.pool;
-  const isInDatacenter = datacenters.some((pattern) => matchesGlob(client.datacenter, pattern));
+  const isInDatacenter = allowsDatacenter(datacenters, client.datacenter);
   return client.isReady && client.hasExecDriver && isInPool && isInDatacenter;
-}
-
-export function matchesGlob(text: string, pattern: string): boolean {
-  const literals = pattern.split("*").map((literal) => literal.replace(/\W/g, "\\$&"));
-  return new RegExp(`^${literals.join(".*")}$`).test(text);
 }
