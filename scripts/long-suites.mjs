@@ -256,10 +256,11 @@ export const LONG_SUITES = [
   {
     name: "rebalancing",
     purpose:
-      "Cuts off a zone, and later drains each client, under a job that has only its own spread and `ibrl_rebalance`. " +
-      "It must be even again within ten minutes, without a failed request.",
+      "Cuts off a zone, and later drains each client, under two jobs that only `install --rebalance` selects. " +
+      "They must be even again within ten minutes, without a failed request behind Traefik, although the leader is killed.",
     needs: ["root", "micromamba"],
-    minutes: 20,
+    minutes: 25,
+    gate: true,
     tests: long("rebalancing"),
   },
   {

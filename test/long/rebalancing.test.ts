@@ -1,118 +1,236 @@
 /**
- * Rebalances a job that has only its own spread, after a zone has returned and after each client was drained. node-1 is
- * the server and the workstation. The four clients are in zones of two, one and one, which are Nomad datacenters. The
- * install has its defaults and no stored policy.
+ * Rebalances two jobs that have neither a key nor a shutdown_delay, behind a real Traefik: after a zone has returned, and
+ * after each client was drained. The install has only --rebalance. node-1 is the server and the workstation. The four
+ * clients are in zones of two, one and one, which are Nomad datacenters.
  */
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { NEVER_MARKED_SERVICES } from "../../src/agents/consul/marks.js";
+import type { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { killNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
-import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
-import type { Ledger } from "../../src/features/steering/ledger.js";
+import { leaderLockKey } from "../../src/features/placement/leader/leader-lock.js";
+import type { LeaderReport } from "../../src/features/placement/leader/leader-report.js";
 import { eventually } from "../harness/cluster.js";
 import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
 import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
-import { passingNodes } from "../harness/readers.js";
+import { passingNodes, storedLedger } from "../harness/readers.js";
 import { scenario } from "../harness/scenario.js";
-import { type Caller, runWebJobWith, startCaller } from "../harness/service-caller.js";
+import { type Caller, startCaller } from "../harness/service-caller.js";
+import { startTraefik } from "../harness/traefik.js";
+import { taskBlock } from "../harness/zoned-lab.js";
 
 const TIMEOUT_MS = 1_200_000;
-const TEN_MINUTES = { timeoutMs: 600_000, everyMs: 3_000 };
+const TEN_MINUTES_MS = 600_000;
+/** Traefik reads the catalog every 15 s, so its routes are up to date this long after a change. */
+const ROUTES_SETTLE_MS = 20_000;
+const CALLS_PER_S = 10;
 const ZONES = ["a", "a", "a", "b", "c"];
-/** With this name, the caller's list of instances is up to 5 s old, as in a load balancer. */
-const JOB = { name: "shop-proxied", count: 6, provider: "consul" };
-const BLOCKS = `meta { ibrl_rebalance = "true" }
-  spread { attribute = "\${node.datacenter}" }`;
+/** The ending of the names sends the caller's requests through Traefik. The pair may use only two of the zones. */
+const PAIR = { name: "pair-routed", count: 2, datacenters: ["a", "b"], even: "ab" };
+const SIX = { name: "six-routed", count: 6, datacenters: ["*"], even: "aabbcc" };
+const JOBS = [PAIR, SIX];
+type Job = typeof SIX;
 
-class DefaultInstall extends OperatedLab {
+class LabWithoutInstall extends OperatedLab {
   protected override async separateZones(): Promise<void> {}
-
-  protected override async deploy(): Promise<void> {
-    await this.install(CERTIFICATE_FLAGS);
-  }
+  protected override async deploy(): Promise<void> {}
 }
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
-const { step, safetyCheck } = scenario(whyNot, TIMEOUT_MS);
-let lab: DefaultInstall;
-let caller: Caller | undefined;
+const { step, independentCase } = scenario(whyNot, TIMEOUT_MS);
+let lab: LabWithoutInstall;
+let traefik: ManagedProcess | undefined;
+let caller: Caller;
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = new DefaultInstall(await newerNomad(), { nodes: ZONES.length, zones: ZONES, lacksPrices: true });
+  lab = new LabWithoutInstall(await newerNomad(), { nodes: ZONES.length, zones: ZONES, lacksPrices: true });
+  for (const index of ZONES.keys()) lab.clients[index] = { network_interface: "eth0" };
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(async () => {
   await caller?.stop();
+  await traefik?.stop();
   await lab?.end();
 }, TIMEOUT_MS);
 
 const idOf = ({ index }: LocalNode) => lab.env[`ID${index + 1}`];
-const explain = () => lab.run(`hypercore cluster explain ${JOB.name}`);
+const failuresSince = (firstCall: number) =>
+  caller
+    .outcomes()
+    .slice(firstCall)
+    .filter((line) => !line.endsWith(" ok"));
 
 function note(text: string): void {
   process.stderr.write(`${new Date().toISOString().slice(11, 19)} ${text}\n`);
 }
 
-/** Waits until the sorted zones of the serving instances match. */
-async function expectZones(wanted: RegExp, limit = MINUTES): Promise<void> {
-  const zoneOf = (node: string) => ZONES[lab.cluster.nodes.findIndex(({ name }) => name === node)] ?? "?";
-  await eventually(async () => {
-    const nodes = await passingNodes(lab.node(0).consul, JOB.name);
-    expect(nodes.map(zoneOf).sort().join("")).toMatch(wanted);
-  }, limit);
+async function runJob({ name, count, datacenters }: Job): Promise<void> {
+  const serve = "exec /usr/bin/python3 -m http.server --directory local $NOMAD_PORT_http 2> /dev/null";
+  const job = `job "${name}" {
+    namespace   = "shop"
+    datacenters = ${JSON.stringify(datacenters)}
+    spread { attribute = "\${node.datacenter}" }
+    group "web" {
+      count = ${count}
+      network {
+        port "http" {}
+      }
+      service {
+        name = "${name}"
+        port = "http"
+        tags = ["traefik.enable=true"]
+        check {
+          type     = "http"
+          path     = "/"
+          interval = "3s"
+          timeout  = "3s"
+        }
+      }
+      ${taskBlock(["/bin/sh", "-c", serve], { cpu: 100, memory: 64 })}
+    }
+  }`;
+  writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);
+  await lab.run("nomad job run job.nomad.hcl");
 }
 
-async function movesSince(sinceMs: number): Promise<Ledger["actions"]> {
-  const { actions } = await lab.node(0).consul.getJson<Ledger>(`/v1/kv/${ledgerKey("dc1")}?raw`);
-  return actions.filter(({ what, atMs }) => what === "followed" && atMs > sinceMs);
+/** Returns the sorted zones of the job's serving instances. */
+async function zonesOf({ name }: Job): Promise<string> {
+  const zoneOf = (node: string) => ZONES[lab.cluster.nodes.findIndex((one) => one.name === node)] ?? "?";
+  return (await passingNodes(lab.node(0).consul, name)).map(zoneOf).sort().join("");
 }
 
-step("the job starts evenly, and gathers in two zones when the third is cut off", async () => {
-  await runWebJobWith(lab, BLOCKS, JOB);
-  await expectZones(/^aabbcc$/);
-  await eventually(async () => {
-    const deployments = await lab.readNomad<{ Status: string }[]>("/v1/deployments");
-    expect(deployments.map(({ Status }) => Status)).not.toContain("running");
-  }, MINUTES);
-  await lab.space(3).cut();
-  killNode(join(lab.cluster.folder, lab.node(3).name), FOLDER_PREFIX);
-  await expectZones(/^[ac]{6}$/);
-  caller = await startCaller(lab, [JOB]);
+function expectZones(job: Job, wanted: RegExp): Promise<void> {
+  return eventually(async () => expect(await zonesOf(job)).toMatch(wanted), MINUTES);
+}
+
+/** Returns the services of which an instance is out of rotation for maintenance. */
+async function markedServices(): Promise<string[]> {
+  const checks = await lab.node(0).consul.getJson<Record<string, string>[]>("/v1/health/state/critical");
+  return checks.flatMap(({ CheckID, ServiceName = "" }) =>
+    CheckID?.startsWith("_service_maintenance:") ? ServiceName : [],
+  );
+}
+
+async function leaderAllocation(): Promise<string | undefined> {
+  return (await lab.node(0).consul.getJson<LeaderReport>(`/v1/kv/${leaderLockKey("dc1")}?raw`)).allocationId;
+}
+
+/**
+ * Waits until both jobs are even, which must be within ten minutes, without a failed request, and without a move in the
+ * first five. It calls `onPoll` about once a second.
+ */
+async function expectRebalancing(sinceMs: number, onPoll = async () => {}): Promise<void> {
+  await sleep(ROUTES_SETTLE_MS);
+  const firstCall = caller.outcomes().length;
+  const evenAtMs = new Map<Job, number>();
+  let [shown, explainedAtMs] = ["", 0];
+  while (evenAtMs.size < JOBS.length) {
+    const zones = await Promise.all(JOBS.map(zonesOf));
+    for (const [index, job] of JOBS.entries())
+      if (zones[index] === job.even && !evenAtMs.has(job)) evenAtMs.set(job, Date.now());
+    const state = `serving in ${zones.join(" and ")}, marked: ${(await markedServices()).join() || "none"}`;
+    if (state !== shown) note((shown = state));
+    await onPoll();
+    if (Date.now() - explainedAtMs > 120_000) {
+      explainedAtMs = Date.now();
+      void lab.attempt("hypercore cluster explain").then(({ stdout, stderr }) => note(stdout + stderr));
+    }
+    expect(failuresSince(firstCall)).toEqual([]);
+    expect(Date.now() - sinceMs).toBeLessThan(TEN_MINUTES_MS);
+    await sleep(1_000);
+  }
+  await sleep(ROUTES_SETTLE_MS);
+  const moves = (await storedLedger(lab.node(0).consul)).actions.filter(
+    ({ what, atMs }) => what === "followed" && atMs > sinceMs,
+  );
+  const times = [...evenAtMs].map(([{ name }, atMs]) => `${name} after ${Math.round((atMs - sinceMs) / 1_000)} s`);
+  note(`even: ${times.join(", ")}, with ${moves.length} moves and ${caller.outcomes().length - firstCall} requests`);
+  expect(failuresSince(firstCall)).toEqual([]);
+  expect(caller.outcomes().slice(-100)).toEqual(expect.arrayContaining(JOBS.map(({ name }) => `${name} ok`)));
+  expect(await markedServices()).toEqual([]);
+  // A drain ends a few seconds before its command returns.
+  expect(moves[0]?.atMs).toBeGreaterThan(sinceMs + 290_000);
+}
+
+/** Returns those of the services that the controllers' Consul token may write. */
+async function writableServices(services: readonly string[]): Promise<string[]> {
+  const questions = JSON.stringify(services.map((Segment) => ({ Resource: "service", Segment, Access: "write" })));
+  const answers = await lab.run(
+    `id=$(consul acl token list -format json | jq -r '.[] | select(.Description | endswith("-controller")) | .AccessorID')`,
+    "token=$(consul acl token read -accessor-id $id -format json | jq -r .SecretID)",
+    'curl -fsS --cacert ca.pem --cert client.pem --key client-key.pem -H "X-Consul-Token: $token" \\',
+    `  https://127.0.0.1:8500/v1/internal/acl/authorize -d '${questions}'`,
+  );
+  return (JSON.parse(answers) as { Segment: string; Allow: boolean }[]).flatMap((one) =>
+    one.Allow ? one.Segment : [],
+  );
+}
+
+step("the install selects the running jobs of a namespace", async () => {
+  await lab.run("nomad namespace apply shop");
+  for (const job of JOBS) await runJob(job);
+  traefik = await startTraefik(lab);
+  const output = await lab.install(`${CERTIFICATE_FLAGS} --rebalance shop`);
+  note(output);
+  expect(output).toContain("2 jobs are selected");
+  expect(await writableServices([SIX.name, ...NEVER_MARKED_SERVICES])).toEqual([SIX.name]);
+  expect(await Promise.all(JOBS.map(zonesOf))).toEqual(JOBS.map(({ even }) => even));
+  caller = await startCaller(lab, JOBS, CALLS_PER_S);
+  await eventually(() => expect(caller.outcomes().length).toBeGreaterThan(100));
+  expect(failuresSince(0)).toEqual([]);
 });
 
-step("the job is even within ten minutes of the zone's return, and nothing moves in the first five", async () => {
+step("both jobs are even within ten minutes of a zone's return", async () => {
+  await lab.space(3).cut();
+  killNode(join(lab.cluster.folder, lab.node(3).name), FOLDER_PREFIX);
+  await expectZones(PAIR, /^aa$/);
+  await expectZones(SIX, /^[ac]{6}$/);
   const returnedAtMs = Date.now();
   await lab.space(3).heal();
   await lab.cluster.startNode(lab.node(3));
-  note(await explain());
-  await expectZones(/^aabbcc$/, { ...TEN_MINUTES, timeoutMs: returnedAtMs + TEN_MINUTES.timeoutMs - Date.now() });
-  const moves = await movesSince(returnedAtMs);
-  note(`even after ${Math.round((Date.now() - returnedAtMs) / 1_000)} s, with ${moves.length} moves`);
-  expect(moves[0]?.atMs).toBeGreaterThan(returnedAtMs + 300_000);
+  note("zone b has returned");
+  await expectRebalancing(returnedAtMs);
 });
 
-step("the job is even within ten minutes of a drain of each client, and nothing moves during the drains", async () => {
-  const beganAtMs = Date.now();
-  for (const node of lab.cluster.nodes.slice(1)) {
+step("both are even within ten minutes of a drain of each client, although the leader dies after a mark", async () => {
+  const firstCall = caller.outcomes().length;
+  for (const node of lab.cluster.nodes.slice(1))
     await lab.run(`nomad node drain -enable -yes ${idOf(node)}`, `nomad node eligibility -enable ${idOf(node)}`);
-  }
   const endedAtMs = Date.now();
-  await expectZones(/^[ab]{6}$/);
-  note(await explain());
-  await expectZones(/^aabbcc$/, TEN_MINUTES);
-  const moves = await movesSince(beganAtMs);
-  note(`even after ${Math.round((Date.now() - endedAtMs) / 1_000)} s, with ${moves.length} moves`);
-  // The last drain ended a few seconds before its command returned.
-  expect(moves[0]?.atMs).toBeGreaterThan(endedAtMs + 290_000);
+  await expectZones(PAIR, /^aa$/);
+  await expectZones(SIX, /^[ab]{6}$/);
+  note(`Nomad's own stops in the drains have failed ${failuresSince(firstCall).length} requests`);
+  // Without such failures, the absence of any at IBRL's stops would prove nothing.
+  expect(failuresSince(firstCall)).not.toEqual([]);
+  let killed: string | undefined;
+  await expectRebalancing(endedAtMs, async () => {
+    const isLastMove = (await zonesOf(SIX)).includes("c") && (await markedServices()).includes(SIX.name);
+    if (killed !== undefined || !isLastMove) return;
+    killed = await leaderAllocation();
+    await lab.run(`nomad alloc signal -s SIGKILL ${killed}`);
+    note("the leader was killed");
+  });
+  expect(killed).toBeDefined();
+  expect(await leaderAllocation()).not.toBe(killed);
 });
 
-safetyCheck("no request has failed", async () => {
-  await caller?.stop();
-  const outcomes = caller?.outcomes() ?? [];
-  note([`${outcomes.length} requests`, ...(await movesSince(0)).map(({ reason }) => reason)].join("\n"));
-  expect(outcomes.filter((line) => !line.endsWith(" ok"))).toEqual([]);
-  expect(outcomes).toContain(`${JOB.name} ok`);
+independentCase("neither job has a new version", async () => {
+  for (const { name } of JOBS)
+    expect(await lab.readNomad(`/v1/job/${name}?namespace=shop`)).toMatchObject({ Version: 0 });
+});
+
+step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
+  await caller.stop();
+  const sidecars = await lab.sidecarIds();
+  await lab.install("--rebalance ''");
+  expect(await writableServices([SIX.name])).toEqual([]);
+  note(await lab.install(`--rebalance '*' --rebalance-except shop/${PAIR.name}`));
+  expect(await writableServices([SIX.name])).toEqual([SIX.name]);
+  expect(await lab.sidecarIds()).toEqual(sidecars);
 });
