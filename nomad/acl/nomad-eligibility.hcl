@@ -7,7 +7,7 @@
 node { policy = "write" }
 
 # Stop an allocation, so that Nomad replaces it on another host. The sidecar does this only for jobs with
-# ibrl_leave_bad_hosts or ibrl_follow_ranks in their meta.
+# ibrl_leave_bad_hosts, ibrl_follow_ranks or ibrl_rebalance in their meta, and for those that --rebalance selects.
 namespace "default" {
   capabilities = ["alloc-lifecycle"]
 }
