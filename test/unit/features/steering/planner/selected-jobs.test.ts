@@ -2,8 +2,8 @@ import type { SendNomadCall } from "../../../../../src/agents/nomad/call.js";
 import { steeringCalls } from "../../../../../src/agents/nomad/steering/calls.js";
 import { NO_SELECTION } from "../../../../../src/agents/nomad/steering/selection.js";
 import { JOB_RECHECK_INTERVAL_MS } from "../../../../../src/features/steering/moves/job-turns.js";
-import { rebalanceModeOf } from "../../../../../src/features/steering/planner/follow-rules.js";
-import { MovableJobs } from "../../../../../src/features/steering/planner/movable-jobs.js";
+import { rebalanceModeOf } from "../../../../../src/features/steering/planner/jobs/movable-groups.js";
+import { MovableJobs } from "../../../../../src/features/steering/planner/jobs/movable-jobs.js";
 
 const { signal } = new AbortController();
 
