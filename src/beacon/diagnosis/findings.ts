@@ -42,6 +42,8 @@ export interface Finding extends Place {
   hint?: CauseHint;
   /** The counters of the finding's nodes. Those of a node without an entry are unknown. */
   counters?: readonly NodeCounters[];
+  /** True if the node's other links have recovered from the fault (history/clearing.ts). */
+  isClearing?: true;
 }
 
 /** `node` has signed this trace. */

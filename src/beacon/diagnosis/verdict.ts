@@ -131,10 +131,15 @@ export type CurrentHealth = Omit<ClusterHealth, "state" | "ended">;
 /** Returns the diagnosis, the history and their summary. A caller that shows no history calls currentHealthOf(). */
 export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
   const diagnosis = diagnoseCluster(inputs);
-  return summaryOf(diagnosis, historyOf(inputs.nodes, diagnosis, inputs.nowMs), inputs);
+  const { findings, ...history } = historyOf(inputs.nodes, diagnosis, inputs.nowMs);
+  const clearing = suspectsOf(
+    findings.filter(({ isClearing }) => isClearing),
+    diagnosis.present,
+  );
+  return summaryOf({ ...diagnosis, findings, suspects: [...diagnosis.suspects, ...clearing] }, history, inputs);
 }
 
-/** Returns the same findings as clusterHealthOf(), without the cost of the history. */
+/** Avoids the cost of the history. The last links of a clearing node therefore keep findings of their own. */
 export function currentHealthOf(inputs: ClusterHealthInputs): CurrentHealth {
   return summaryOf(diagnoseCluster(inputs), { ended: [], outageStartsMs: new Map() }, inputs);
 }
@@ -145,7 +150,11 @@ export function healthForWorkOf(inputs: ClusterHealthInputs): CurrentHealth {
 }
 
 /** Adds the findings about nodes to the diagnosis, takes out what is silenced, and judges what is left. */
-function summaryOf(whole: Diagnosis, { ended, outageStartsMs }: History, inputs: ClusterHealthInputs): ClusterHealth {
+function summaryOf(
+  whole: Diagnosis,
+  { ended, outageStartsMs }: Omit<History, "findings">,
+  inputs: ClusterHealthInputs,
+): ClusterHealth {
   const { nodes, silent, nowMs, heeds, areLinksDenied = false } = inputs;
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");

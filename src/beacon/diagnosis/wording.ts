@@ -105,6 +105,8 @@ interface AdviceOptions {
 
 /** Returns the advice that tells an operator what to do about a finding. */
 export function adviceText(finding: Finding, options: AdviceOptions = {}): string {
+  if (finding.isClearing)
+    return `The fault of ${options.subject ?? finding.nodes[0]} seems to have ended. Wait a few minutes, until all links have confirmed that.`;
   const hops = (finding.traces ?? []).flatMap((trace) => lastHopText(trace.node, trace) ?? []);
   // The route of one node does not explain a fault that is placed elsewhere.
   const bridge = finding.traces?.find((trace) => trace.bridge && finding.nodes.includes(trace.node))?.bridge;

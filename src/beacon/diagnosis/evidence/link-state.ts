@@ -62,7 +62,7 @@ export class SoughtFault {
     this.#kinds = new Set(Array.from(faulty.values(), (fault) => fault.kind));
     this.#size = sizeQuantile(faulty.values(), 1 / 2);
     this.#onsetMs = ONSET_MS[kind === undefined ? "probes" : KINDS[kind].test];
-    this.#spreadMs = Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / this.#size : 0);
+    this.#spreadMs = spreadMsOf(kind, this.#size);
   }
 
   isRecent({ sinceMs = -Infinity }: LinkIssue): boolean {
@@ -174,6 +174,15 @@ export class SoughtFault {
     if (test === "baseline") return watchedSinceMs < this.#sinceMs;
     return test !== "scan" || scanned !== undefined;
   }
+}
+
+function spreadMsOf(kind: FindingKind | undefined, size: number): number {
+  return Math.max(DETECTION_SPREAD_MS, kind === "loss" ? LOSS_RECOVERY_MS / size : 0);
+}
+
+/** Returns the time within which all links with such a fault confirm its end. */
+export function recoverySpreadMs(fault: LinkIssue): number {
+  return spreadMsOf(fault.kind, sizeOf(fault));
 }
 
 /** Returns whether the end has a report whose window includes the moment in question. */

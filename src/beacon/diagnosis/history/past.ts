@@ -4,10 +4,12 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
 import { commonStartMs } from "../evidence/network.js";
+import type { Finding } from "../findings.js";
 import { compareIssues, endsOf } from "../link-issue.js";
 import { type EndedFault, isBadFault } from "../summary/faults.js";
+import { joinClearingLinks } from "./clearing.js";
 import { type Episode, episodesOf } from "./episodes.js";
-import { type SignedFaults, signedFaultsOf } from "./signed-faults.js";
+import { signedFaultsOf } from "./signed-faults.js";
 
 /** The list of past faults has at most this many bad ones and this many degraded ones. */
 const MAX_PAST_FAULTS = 100;
@@ -17,23 +19,35 @@ export interface History {
   ended: readonly EndedFault[];
   /** For each unresponsive node, since when its peers have had no reply, if they have signed that. */
   outageStartsMs: ReadonlyMap<string, number>;
+  /** The present findings, in which the last links of a node's fault are one finding on that node. */
+  findings: readonly Finding[];
 }
 
-export function historyOf(nodes: readonly NodeView[], { missed }: Pick<Diagnosis, "missed">, nowMs: number): History {
+export function historyOf(
+  nodes: readonly NodeView[],
+  diagnosis: Pick<Diagnosis, "missed" | "findings">,
+  nowMs: number,
+): History {
   const down = new Set(
-    missed.filter(({ cause, what }) => cause === undefined && what !== "agent-down").map(({ node }) => node),
+    diagnosis.missed.filter(({ cause, what }) => cause === undefined && what !== "agent-down").map(({ node }) => node),
   );
   const signed = signedFaultsOf(nodes, (node) => down.has(node), nowMs);
   const outages = signed.faults.filter(({ kind, isLasting }) => isLasting && kind === "no-answer");
   const starts = groupBy(outages, ({ to }) => to.name).map(
     (faults) => [faults[0].to.name, commonStartMs(faults.map(({ sinceMs }) => sinceMs))] as const,
   );
-  return { ended: pastFaults(signed, nowMs), outageStartsMs: new Map(starts) };
+  const episodes = episodesOf(signed);
+  const { findings, clearing } = joinClearingLinks(diagnosis.findings, episodes, nowMs);
+  const ended = pastFaults(
+    episodes.filter((episode) => !clearing.has(episode)),
+    nowMs,
+  );
+  return { ended, outageStartsMs: new Map(starts), findings };
 }
 
 /** Returns the faults that have ended, newest first. */
-function pastFaults(signed: SignedFaults, nowMs: number): EndedFault[] {
-  const ended = episodesOf(signed)
+function pastFaults(episodes: readonly Episode[], nowMs: number): EndedFault[] {
+  const ended = episodes
     .filter(({ faults, sinceMs }) => sinceMs <= nowMs && !faults.some(({ isLasting }) => isLasting))
     .map(faultOfEpisode)
     .sort((a, b) => b.untilMs - a.untilMs || Number(isBadFault(b)) - Number(isBadFault(a)));
