@@ -60,6 +60,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     unreachedServer: () => serverPorts.consul.unreached,
     leaderAddress: (options) => consul.leaderAddress(options),
     failedJoin: () => witness.failedJoin,
+    ownFault: () => witness.ownFault,
     // A workstation has no agent of its own to test.
     ...(!settings.isViewer && {
       ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),

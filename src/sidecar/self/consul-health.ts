@@ -4,13 +4,13 @@
  *
  * Each dependency needs the one before it. An outage is reported only for the first that fails, so it is logged once.
  */
-import { OWN_AGENT_STATES } from "../../beacon/diagnosis/causes/agent-causes.js";
+import { AGENT_CAUSES, agentWords, OWN_AGENT_STATES } from "../../beacon/diagnosis/causes/agent-causes.js";
 import { NO_WRITES_CURE } from "../../beacon/diagnosis/causes/node-causes.js";
 import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js";
 import type { UnreachedServer } from "../../beacon/records/codecs/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
+import { type ConnectionAdvice, connectionAdvice, splitAdvice, withAdvice } from "../../agents/consul/advice.js";
 import {
   type AgentSelf,
   type CallOptions,
@@ -20,6 +20,7 @@ import {
 } from "../../agents/consul/api.js";
 import { type FailedJoin, ownAgentCure } from "./agent-faults/failed-join.js";
 import type { OwnAgent } from "./agent-faults/own-agent.js";
+import type { AgentWitness } from "./agent-faults/witness.js";
 import type { OwnProblems } from "./own-problems.js";
 import type { WriteHealth } from "./write-health.js";
 import { HealthLog, type HealthLogger } from "../../runtime/telemetry/health-log.js";
@@ -77,6 +78,7 @@ export interface ConsulHealthDeps {
   leaderAddress?: ConsulDiagnostics["leaderAddress"];
   failedJoin?: () => FailedJoin | undefined;
   ownAgent?: Pick<OwnAgent, "state" | "observe">;
+  ownFault?: () => AgentWitness["ownFault"];
   writes?: Pick<WriteHealth, "isFailing" | "outage" | "reset" | "wroteAtMs">;
 }
 
@@ -163,7 +165,19 @@ export class ConsulHealth {
       return { ...outage, detail, sinceMs, forMs: outage.forMs + Math.round(outage.sinceMs - sinceMs) };
     };
     const ofReads = this.#withAgentState(this.#consulOutages()).map(explain);
-    return [...(this.deps.problems?.list() ?? []), ...this.#withWriteOutage(ofReads)];
+    return [...(this.deps.problems?.list() ?? []), ...this.#withOwnCause(this.#withWriteOutage(ofReads))];
+  }
+
+  /** A cause in the agent's own warnings normally travels in the signed record, which cannot be written in an outage. */
+  #withOwnCause(outages: DependencyOutage[]): DependencyOutage[] {
+    const [first, ...others] = outages;
+    const fault = this.deps.ownFault?.();
+    if (first === undefined || first.reason === "refused" || fault === undefined) return outages;
+    const { failure, advice = "" } = splitAdvice(first.detail ?? "");
+    const { text, cure } = agentWords({ ...fault, witness: fault.node });
+    // A cause that explains no other fault, such as gossip without UDP, can coincide with any outage.
+    const kept = AGENT_CAUSES[fault.cause].explains.length === 0 ? advice : "";
+    return [{ ...first, detail: withAdvice(failure, `${kept} ${text} ${cure}`.trimStart()) }, ...others];
   }
 
   /** Hanging writes can hold up single reads too, and the outage must not change its name with each of them. */

@@ -28,6 +28,8 @@ const AGENT_WAIT_MS = 5_000;
 
 export class AgentWitness {
   faults: readonly (AgentFault & { cause: AgentCauseName })[] = [];
+  /** The one of `faults` that is about the local agent itself. */
+  ownFault: AgentWitness["faults"][number] | undefined;
   /** True if the last two windows could be read. */
   hasJudged = false;
   failedJoin: FailedJoin | undefined;
@@ -63,6 +65,7 @@ export class AgentWitness {
       this.#previous = window;
       this.hasJudged = previous !== undefined && window !== undefined;
       this.faults = agent && previous && window ? await this.#judge(previous, window, agent) : [];
+      this.ownFault = this.faults.find(({ node }) => node === agent?.nodeName);
       // A first failure is usually a restart of the agent, after which its settings may be wrong.
       if (window === undefined) await clock.sleep(agent && !previous ? windowMs : AGENT_WAIT_MS, signal);
     }

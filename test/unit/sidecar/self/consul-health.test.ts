@@ -8,6 +8,8 @@ import {
   type ServiceInstance,
 } from "../../../../src/agents/consul/api.js";
 import { every } from "../../../../src/runtime/loops.js";
+import type { AgentCauseName } from "../../../../src/beacon/diagnosis/causes/agent-causes.js";
+import { consulAdvice } from "../../../../src/cli/faults/outages.js";
 import { ConsulHealth, type ConsulHealthDeps } from "../../../../src/sidecar/self/consul-health.js";
 import { WriteHealth } from "../../../../src/sidecar/self/write-health.js";
 import { KvStore } from "../../../harness/kv-store.js";
@@ -250,6 +252,37 @@ describe("ConsulHealth", () => {
     agent.self = async () => ({ ...SELF, dnsDomain: "example" });
     await sources.poll(never);
     expect(sources.dnsDomain).toBe("example");
+  });
+});
+
+describe("ConsulHealth with a cause in the agent's own warnings", () => {
+  const causeOf = (cause: AgentCauseName) => () => ({ cause, node: "db-7", address: "10.4.0.7", sinceMs: 0 });
+  const failingWrites = { isFailing: true, outage: { sinceMs: 0, forMs: 120_000 }, reset() {}, wroteAtMs: undefined };
+  const leaderless = { state: "no-leader", observe() {} } as const;
+
+  test.each([
+    ["writes fail", { writes: failingWrites }, true],
+    ["the server sees no leader", { ownAgent: leaderless }, false],
+  ])("names a full disk in place of the general advice while %s", async (_, deps, knownLeader) => {
+    const { sources, agent } = fixture({ ...deps, ownFault: causeOf("disk-full") });
+    agent.leader = { knownLeader, lastContactMs: 0 };
+    await sources.poll(never);
+    expect(consulAdvice(sources.outages()[0]!)).toMatch(
+      /^The disk of the Consul server db-7 is full\. Do not stop any other server\. Free some space/,
+    );
+  });
+
+  test("keeps the general advice beside a cause that explains no outage", async () => {
+    const { sources, agent } = fixture({ ownAgent: leaderless, ownFault: causeOf("udp-gossip") });
+    agent.leader = { knownLeader: false };
+    await sources.poll(never);
+    expect(consulAdvice(sources.outages()[0]!)).toMatch(/^Run `consul operator raft list-peers`.* UDP fails at db-7\./);
+  });
+
+  test("makes no outage of the cause alone, which the signed record reports", async () => {
+    const { sources } = fixture({ ownFault: causeOf("disk-full") });
+    await sources.poll(never);
+    expect(sources.outages()).toEqual([]);
   });
 });
 
