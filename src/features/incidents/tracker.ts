@@ -91,9 +91,15 @@ class Round {
   /** Continues an incident whose place the diagnosis has just widened or narrowed. Returns false if there is none. */
   continueRelated(fault: Fault): boolean {
     const { sinceMs = this.nowMs } = fault.finding;
-    const part = this.#related(fault, "wider").find(
+    const parts = this.#related(fault, "wider").filter(
       (one) => this.#isFree(one) && isOngoing(one) && Math.abs(one.sinceMs - sinceMs) < locatingMsOf(fault),
     );
+    // After a boot, Consul calls nodes healthy before their sidecars run. Their dead links then look like a boundary,
+    // which is still their outage, and must not page again.
+    const booting = fault.finding.scope === "boundary" ? parts.filter(wasDown) : [];
+    for (const outage of booting) this.#put(outage, true);
+    if (booting.length > 0) return true;
+    const [part] = parts;
     if (part !== undefined) {
       if (this.#isSteady(fault)) this.#continue({ ...part, finding: fault.finding }, fault);
       return true;
@@ -299,6 +305,10 @@ function circumstancesOf({ silence, lostZone, service }: Fault) {
 
 function isOngoing({ untilMs }: Incident): boolean {
   return untilMs === undefined;
+}
+
+function wasDown({ condition, lostZone }: Incident): boolean {
+  return condition === "down" || lostZone !== undefined;
 }
 
 /** A node's fault can show first on a link whose own incident is mild or over. That link waits like any other. */

@@ -11,6 +11,11 @@ export interface StoryFault extends Span {
   /** The fault is at these nodes, on one link, between the even and the odd nodes, or everywhere. */
   at: { nodes: number[] } | { link: [number, number] } | "zones" | "cluster";
   isSilenced?: boolean;
+  /**
+   * The Consul agents of nodes that were down return this many minutes before their sidecars. In the first `unnoticed`
+   * of them, Consul has not yet found that the sidecars are missing.
+   */
+  agentsEarly?: { minutes: number; unnoticed: number };
 }
 
 const TROUBLES = [
@@ -28,6 +33,8 @@ export interface Story {
   seed: number;
   nodes: number;
   minutes: number;
+  /** These nodes form a third zone. */
+  smallZone?: number[];
   faults: StoryFault[];
   troubles: Partial<Record<(typeof TROUBLES)[number], Span>>;
   clockOffsetMs: number;
@@ -91,5 +98,27 @@ export function generateStory(seed: number): Story {
     clockOffsetMs: pick(-600_000, 600_000, 31 * 86_400_000),
     maxBodyBytes: pick(4_096, 28_000, Infinity),
     refusedNode: pick(4, undefined, undefined),
+  };
+}
+
+/** A small zone loses its power, and boots again. */
+export function generateZoneStory(seed: number): Story {
+  const random = seededRandom(seed);
+  const between = (min: number, max: number): number => min + Math.floor(random() * (max - min + 1));
+  const nodes = between(7, 10) * 2;
+  const smallZone = Array.from({ length: between(2, 4) }, (_, i) => nodes - 1 - 3 * i);
+  const agentsEarly = { minutes: between(1, 3), unnoticed: between(0, 1) };
+  const from = between(2, 4);
+  const outage = { from, until: from + between(1, 7) + agentsEarly.minutes };
+  return {
+    seed,
+    nodes,
+    minutes: 20,
+    smallZone,
+    faults: [{ what: "down", at: { nodes: smallZone }, agentsEarly, ...outage }],
+    troubles: {},
+    clockOffsetMs: 0,
+    maxBodyBytes: Infinity,
+    refusedNode: undefined,
   };
 }

@@ -25,6 +25,8 @@ export interface Heard {
   post: number;
   id: string;
   status: string;
+  /** The text of the whole POST. */
+  text: string;
   finding: Pick<Finding, "scope" | "nodes"> & {
     kind: string;
     sides?: { zone: string | null }[] | null;
@@ -118,7 +120,14 @@ class Stage {
       this.#receive(node, JSON.stringify(message));
       const [minute, number] = [this.#time.monoMs() / 60_000, (this.#posts += 1)];
       for (const { id, status, finding } of whole)
-        this.#heard.push({ minute, post: number, id, status, finding: finding as Heard["finding"] });
+        this.#heard.push({
+          minute,
+          post: number,
+          id,
+          status,
+          text: message.text,
+          finding: finding as Heard["finding"],
+        });
     };
     const core = this.#coreOf(node);
     const observe = clusterObserver(core, (inputs) =>
@@ -175,7 +184,7 @@ class Stage {
         trust: { trustOf: () => ({ by: "pin" }) },
         states: new Map(),
         registry: {},
-        peerRecords: { nodes: new Set(SENDERS), statusOf: () => undefined },
+        peerRecords: { nodes: new Set(SENDERS), statusOf: () => (this.story.smallZone ? "alive" : undefined) },
         demand: { keepAlive: () => {} },
       },
       view: {

@@ -41,9 +41,14 @@ function viewOf(story: Story, node: number, minute: number): NodeView {
     beacon: { ...VIEW.beacon!, key, record: { ...VIEW.beacon!.record, issuedAtMs: record.issuedAtMs } },
   };
   if (outage === undefined) return view;
-  const alive = outage.what === "restart";
+  const { minutes = 0, unnoticed = 0 } = outage.agentsEarly ?? {};
+  const sinceBoot = minute - (outage.until - minutes);
+  const alive = outage.what === "restart" || sinceBoot >= 0;
   const fault = { what: alive ? "sidecar-down" : "node-down", sinceMs: msOf(outage.from) } as const;
-  return { ...(minute - signedAt > 5 ? asExpired(view) : view), alive, fault };
+  const isNoticed = sinceBoot < 0 || sinceBoot >= unnoticed;
+  const last =
+    minute - signedAt > 5 ? { ...asExpired(view), ...(story.smallZone && { presumedZone: record.zone }) } : view;
+  return { ...last, alive, ...(isNoticed && { fault }) };
 }
 
 function stateOf(story: Story, node: number, minute: number): NodeState {
@@ -67,7 +72,8 @@ function stateOf(story: Story, node: number, minute: number): NodeState {
       faults,
     });
   });
-  const own = { node: nameOf(node), zone: `zone-${node % 2}`, issuedAtMs: msOf(minute), links };
+  const zone = story.smallZone?.includes(node) ? "zone-small" : `zone-${node % 2}`;
+  const own = { node: nameOf(node), zone, issuedAtMs: msOf(minute), links };
   return Object.assign({}, VIEW.state!.record, own, isLying && liesAt(minute));
 }
 

@@ -3,7 +3,7 @@
  * incidents offers any, so the cluster sends each message once. A slow receiver never delays that writer.
  */
 import type { Logger } from "pino";
-import type { Incident } from "../../../beacon/incidents/incident.js";
+import { type Incident, isNodeOutage } from "../../../beacon/incidents/incident.js";
 import type { LostZone } from "../../../beacon/diagnosis/causes/lost-zones.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import { isTokenRevoked } from "../../../beacon/diagnosis/summary/own-failures.js";
@@ -125,7 +125,9 @@ export class Notifier {
   offer(stored: readonly Incident[], leftOut: readonly Fault[] = []): void {
     this.#stored = stored.filter(({ told }) => told !== undefined && told.due.length > 0);
     this.#leftOut = leftOut;
-    this.#inLostZones = stored.filter(({ lostZone, untilMs }) => lostZone !== undefined && untilMs === undefined);
+    this.#inLostZones = stored.filter(
+      (one) => one.lostZone !== undefined && one.untilMs === undefined && isNodeOutage(one),
+    );
     // A count that outlived its purpose would swallow the messages of an incident from a restored snapshot.
     const counts = new Map(stored.map(({ id, told }) => [id, told?.sent]));
     for (const [id, sent] of this.#sentById) if ((counts.get(id) ?? sent) >= sent) this.#sentById.delete(id);
@@ -245,7 +247,7 @@ export class Notifier {
   #lostZoneOf({ lostZone: zone }: Incident): LostZone | undefined {
     if (zone === undefined) return undefined;
     const outages = this.#inLostZones.filter(({ lostZone }) => lostZone === zone);
-    return { zone, nodes: outages.flatMap(({ finding }) => finding.nodes).sort() };
+    return { zone, nodes: [...new Set(outages.flatMap(({ finding }) => finding.nodes))].sort() };
   }
 
   #withSent({ id, told }: Incident): Outbox | undefined {

@@ -1,4 +1,4 @@
-import { generateStory } from "../../../harness/pager-stories/generate.js";
+import { generateStory, generateZoneStory, nameOf } from "../../../harness/pager-stories/generate.js";
 import { playStory } from "../../../harness/pager-stories/play.js";
 import { PROPERTIES } from "../../../harness/pager-stories/properties.js";
 import { sampled } from "../../../harness/sampling.js";
@@ -19,4 +19,20 @@ test.each([...sampled([1, 10, 2], 2), ...REGRESSION_SEEDS])(
     expect(violations).toEqual([]);
   },
   120_000,
+);
+
+/** In the first three, the nodes' last records are still valid at the boot, and Consul needs a minute to notice that the sidecars are missing. */
+const ZONE_SEEDS = [15_838, 79_190, 221_732, 7_919, 39_595];
+
+test.each(ZONE_SEEDS)(
+  "createIncidents: a zone whose Consul agents return before its sidecars pages once, in story %i",
+  async (seed) => {
+    const story = generateZoneStory(seed);
+    const { heard } = await playStory(story);
+    const posts = [...new Map(heard.map((one) => [one.post, one])).values()];
+    expect(posts.map(({ status }) => status)).toEqual(["firing", "resolved"]);
+    const namedNodes = /zone-small is down or cut off\. (.*) do not answer/.exec(posts[0]!.text)![1]!.split(/, | and /);
+    expect(namedNodes).toEqual(story.smallZone!.map(nameOf).sort());
+  },
+  60_000,
 );
