@@ -11,6 +11,7 @@ import {
   sanitizeText,
   text,
   time,
+  trueOrAbsent,
 } from "../../../base/fields.js";
 
 const MAX_NAMES = 3;
@@ -43,8 +44,9 @@ export type NoticeKind = (typeof NOTICE_KINDS)[number];
  * `sinceMs` and `reason` belong to the first name. The reason can be empty. For a client, it is the ID of the sidecar's
  * allocation. For certificates, `sinceMs` is the first expiry, and the reason has the flags that replace them.
  * For held clients, the names are those of the stuck jobs, and the reason says for each how to release its clients.
+ * An early notice is shown, but causes no message yet.
  */
-const noticeFields = { kind: text, ...namesFields, sinceMs: time, reason: text };
+const noticeFields = { kind: text, ...namesFields, sinceMs: time, reason: text, isEarly: trueOrAbsent };
 export interface SignedNotice extends RecordOf<typeof noticeFields> {}
 
 const leaderProblemFields = {

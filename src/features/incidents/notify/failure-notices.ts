@@ -75,8 +75,9 @@ export class FailureNotices {
     const nodes = outages.some(blocksReading) ? undefined : await this.deps.nodes();
     const nowMs = this.deps.clock.nowMs();
     const reports = watchdogReportsOf(nodes ?? [], nowMs);
+    const notices = (reports.notices ?? []).filter(({ isEarly }) => !isEarly);
     return {
-      failures: reportedFailures(reports, nowMs),
+      failures: reportedFailures({ ...reports, notices }, nowMs),
       hasNewClients: reports.newClients !== undefined,
       isComplete: nodes !== undefined,
     };

@@ -3,6 +3,8 @@ import { isPattern } from "../ranks/policies/ranked-names.js";
 import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import { MAX_REASON_LENGTH, seenNow, type StoredNotices } from "./stored-notices.js";
 
+/** The status line names frozen ranks after this time, which outlasts a failover. The message waits for WAIT_MS. */
+const SHOW_AFTER_MS = 120_000;
 const WAIT_MS = 600_000;
 /**
  * The delay of the notice about a second primary, which is longer than two primaries overlap in a planned switchover.
@@ -31,7 +33,9 @@ export function reviewFrozenRanks(
     // Held clients have a notice of their own.
     if (problem === undefined || isHeld) return [];
     const known = before.frozenRanks.find((one) => one.policy === policy);
-    const entry = { policy, reason: problem.slice(0, MAX_REASON_LENGTH), ...seenNow(known, WAIT_MS, nowMs) };
+    const timing = seenNow(known, WAIT_MS, nowMs);
+    const isShown = nowMs - timing.sinceMs >= SHOW_AFTER_MS;
+    const entry = { policy, reason: problem.slice(0, MAX_REASON_LENGTH), ...timing, ...(isShown && { isShown }) };
     if (!hasSecondPrimary) return entry;
     const { secondPrimarySinceMs = nowMs } = known ?? {};
     const isDue = entry.isDue || nowMs - secondPrimarySinceMs >= SECOND_PRIMARY_WAIT_MS;

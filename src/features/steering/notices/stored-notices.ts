@@ -46,6 +46,8 @@ const frozenFields = {
   reason: json.string,
   /** The Unix time since which the reason has been a second primary. */
   secondPrimarySinceMs: json.optional(json.time),
+  /** True once the status line should name the policy, which is before its message is due. */
+  isShown: json.optional(flag),
   ...timingFields,
 };
 
@@ -90,12 +92,22 @@ export function dueNotices(notices: StoredNotices): SignedNotice[] {
     ...summarize("replacement-failed", failedReplacements, jobText),
     ...summarize("move-blocked", blockedMoves, jobText),
     ...summarize("job-stranded", strandedJobs, jobText),
-    ...summarize("ranks-frozen", frozenRanks, ({ policy }) => policy),
+    ...frozenRanksNotice(frozenRanks),
     ...summarize("clients-held", holdingJobs, jobText).map((notice) => ({
       ...notice,
       reason: releasesOf(holdingJobs),
     })),
   ];
+}
+
+/** While no entry is due, those that are already shown make an early notice. */
+function frozenRanksNotice(entries: StoredNotices["frozenRanks"]): SignedNotice[] {
+  const isEarly = !entries.some(({ isDue }) => isDue);
+  const named = isEarly ? entries.map((entry) => ({ ...entry, isDue: entry.isShown === true })) : entries;
+  return summarize("ranks-frozen", named, ({ policy }) => policy).map((notice) => ({
+    ...notice,
+    ...(isEarly && { isEarly }),
+  }));
 }
 
 /** Each job needs its own command. A command is never cut short, because it could then name another version. */

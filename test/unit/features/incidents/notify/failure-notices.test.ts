@@ -98,6 +98,14 @@ describe("FailureNotices", () => {
     for (const world of [HEALTHY, noticeOf("ranks-frozen")]) expect(await live(1, world)).toEqual([]);
   });
 
+  test("sends nothing for an early notice, which only the status line shows", async () => {
+    const { live } = sidecar();
+    const due = noticeOf("ranks-frozen");
+    const early = { report: { notices: due.report.notices.map((notice) => ({ ...notice, isEarly: true as const })) } };
+    expect(await live(8, early)).toEqual([]);
+    expect(await live(0.25, due)).toEqual(["firing ranks-frozen"]);
+  });
+
   test("does not take an outage of Consul for the end of a failure", async () => {
     const { live } = sidecar();
     await live(3, NO_LEADER);

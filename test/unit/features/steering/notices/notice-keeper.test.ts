@@ -95,7 +95,9 @@ function cluster() {
       stillLeads: async () => true,
     });
     for (const endMs = clock.ms + minutes * 60_000; clock.ms < endMs; clock.ms += 20_000) await keeper.round(signal);
-    return dueNotices((await readNotices(consul, "dc1")).notices).map(({ kind, first }) => `${kind} ${first.join()}`);
+    return dueNotices((await readNotices(consul, "dc1")).notices).map(
+      ({ kind, first, isEarly }) => `${isEarly ? "early " : ""}${kind} ${first.join()}`,
+    );
   };
   return { consul, model, allocation: job.allocations[0]!, lead };
 }
@@ -230,7 +232,9 @@ describe("NoticeKeeper", () => {
       const { lead } = cluster();
       expect(await lead(30, FROZEN)).toEqual([]);
       await lead(1, { ranks: [{ policy: "near" }, { policy: "*" }] });
-      expect(await lead(9, FROZEN)).toEqual([]);
+      expect(await lead(1, FROZEN)).toEqual([]);
+      expect(await lead(2, FROZEN)).toEqual(["early ranks-frozen near"]);
+      expect(await lead(6, FROZEN)).toEqual(["early ranks-frozen near"]);
       expect(await lead(2, FROZEN)).toEqual(["ranks-frozen near"]);
       expect(await lead(20, { ranks: [{ policy: "*", problem: "no leader" }] })).toEqual(["ranks-frozen near"]);
       expect(await lead(1, { ranks: [{ policy }] })).toEqual([]);
@@ -244,10 +248,11 @@ describe("NoticeKeeper", () => {
     expect(await lead(1)).toEqual([]);
   });
 
-  test("does not report a short overlap of two primaries after a time without any", async () => {
+  test("makes no message due for a short overlap of two primaries after a time without any", async () => {
     const { lead } = cluster();
     await lead(1);
-    for (const world of [SPLIT, FROZEN, FROZEN, FROZEN, SPLIT]) expect(await lead(1, world)).toEqual([]);
+    for (const world of [SPLIT, FROZEN]) expect(await lead(1, world)).toEqual([]);
+    for (const world of [FROZEN, FROZEN, SPLIT]) expect(await lead(1, world)).toEqual(["early ranks-frozen near"]);
   });
 
   test("gives the reason of a second primary, although another policy has been frozen for longer", async () => {
