@@ -11,6 +11,7 @@ import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../src/features/steering/planner/move-planner.js";
 import { HealthReader } from "../../src/features/steering/health/health-reader.js";
+import { Marker } from "../../src/features/steering/moves/marks/marker.js";
 import { DependentJobs } from "../../src/features/steering/moves/dependent-jobs.js";
 import {
   type Rank,
@@ -24,6 +25,7 @@ import type { NodeCondition } from "../../src/features/steering/round/node-condi
 import { readLedger } from "../../src/features/steering/ledger.js";
 import { createSteeringMetrics } from "../../src/features/steering/metrics.js";
 import { KvStore } from "./kv-store.js";
+import { ModelMarks } from "./model-marks.js";
 import { guardOf } from "./stuck-jobs.js";
 import { VirtualTime } from "./virtual-time.js";
 
@@ -97,6 +99,9 @@ export class EligibilityModel {
   areWritesBehind = false;
   readonly pause = { isPaused: false, allowsMoves: async (): Promise<boolean> => !this.pause.isPaused };
   mayReadServices = true;
+  readonly marks = new ModelMarks((serviceId) =>
+    this.#allocations().some((one) => servicesOf(one).some(({ id }) => id === serviceId)),
+  );
   /** The stuck jobs, or the error with which their check fails. */
   stuckJobs: StuckJob[] | NomadError = [];
   readonly guard = guardOf(this, this.time);
@@ -210,6 +215,7 @@ export class EligibilityModel {
       nomad: this.nomad(),
       health: this.health(),
       dependents: this.dependents(),
+      marker: this.#marker(),
       pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
@@ -223,7 +229,7 @@ export class EligibilityModel {
   }
 
   /** Works like startLeader(), for a leader that also has --nomad-policies. */
-  startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs?: number): void {
+  startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs?: number): () => Promise<void> {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible, isDraining, lastDrain } = this.client(i + 1);
@@ -244,7 +250,9 @@ export class EligibilityModel {
         };
       });
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
+    const marker = this.#marker();
     const planner = new MovePlanner({
+      marker,
       nomad: this.nomad(),
       health: this.health(),
       dependents: this.dependents(),
@@ -266,7 +274,12 @@ export class EligibilityModel {
       clock: this.time,
       logger,
     });
-    this.startLeader(mode, { planner });
+    return this.startLeader(mode, { planner, marker });
+  }
+
+  #marker(): Marker {
+    const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
+    return new Marker({ consul: this.marks, pause: this.pause, clock: this.time, logger: { info: log, warn: log } });
   }
 
   dependents(): DependentJobs {
@@ -281,6 +294,7 @@ export class EligibilityModel {
     const nodeChecks = async (node: string): Promise<NodeCheck[]> => [
       { id: "serfHealth", name: "Serf", serviceId: "", status: this.deadAgents.has(node) ? "critical" : "passing" },
       { id: "disk", name: "Disk", serviceId: "", status: this.warningNodes.has(node) ? "warning" : "passing" },
+      ...this.marks.checksOn(node),
       ...(await nodeServices(node)).flatMap(({ id: serviceId, checks }) =>
         checks.map(([name, status]) => {
           const id = serviceId.endsWith("-sidecar-proxy") ? `service:${serviceId}` : `_nomad-check-${name}`;

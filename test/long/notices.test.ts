@@ -99,7 +99,7 @@ step(
     report([all, api, shop].join("\n"));
     for (const text of [all, api]) {
       expect(text).toMatch(/Running allocations are not moved\. .*Add a check/);
-      expect(text).toContain('Add shutdown_delay = "10s" to the task "main"');
+      expect(text).toContain('Add shutdown_delay = "20s" to the task "main"');
       expect(text).toMatch(/restart the job front, .*change_mode = "signal"/);
     }
     expect(shop).toContain("hypercore install --follow-namespace prod");

@@ -21,6 +21,7 @@ import { rankingRoutes, type ReadAvailability } from "./api/ranking-routes.js";
 import { readClientRanks } from "./explain/job-reader.js";
 import { SharedJobReader } from "./explain/shared-job-reader.js";
 import { DependentJobs } from "./moves/dependent-jobs.js";
+import { Marker } from "./moves/marks/marker.js";
 import { RANKED_JOB_DOCUMENT } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
@@ -75,10 +76,13 @@ export function createSteering(core: Core, placement: Placement, availability: R
     onSkipped: ({ namespace, jobId }, { message }) =>
       logger.warn({ namespace, job: jobId, reason: message }, "cannot read a job, so moves ignore its templates"),
   });
+  const marker = new Marker({ consul, pause, clock, logger });
+  lock.addReport(() => ({ mayMark: marker.mayMark }));
   const planner = new MovePlanner({
     nomad: nomad.steering,
     health,
     dependents,
+    marker,
     pause,
     ranks: () => ranks.current(),
     scopeOf: (policy) => ranks.scopeOf(policy),
@@ -104,6 +108,7 @@ export function createSteering(core: Core, placement: Placement, availability: R
     nomad: nomad.steering,
     health,
     dependents,
+    marker,
     pause,
     clock,
     logger,

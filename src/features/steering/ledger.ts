@@ -223,6 +223,8 @@ export interface Ledger {
   notes: readonly LedgerEntry[];
   /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
   move?: AllocationMove | undefined;
+  /** The moves whose allocations are out of Consul's rotation, and wait for their stops. A leader of release 0.14 drops them. */
+  marked?: readonly AllocationMove[] | undefined;
   /** The moves that only wait for a healthy replacement. */
   replacing?: readonly AllocationMove[] | undefined;
   /** The leader last noticed a failed replacement at this time, in this job. */
@@ -245,6 +247,7 @@ const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
   notes: arrayOrEmpty(object(entryFields)),
   move: optional(storedMove),
+  marked: optional(arrayOrEmpty(storedMove)),
   replacing: optional(arrayOrEmpty(storedMove)),
   lastFailure: optional(object({ atMs: count, jobId: text })),
   actions: arrayOrEmpty(object(actionFields)),
@@ -308,6 +311,25 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({ notes, move, replacing, lastFailure, actions, refusals, following }: Ledger): string {
-  return JSON.stringify({ version: LEDGER_VERSION, notes, move, replacing, lastFailure, actions, refusals, following });
+export function encodeLedger({
+  notes,
+  move,
+  marked,
+  replacing,
+  lastFailure,
+  actions,
+  refusals,
+  following,
+}: Ledger): string {
+  return JSON.stringify({
+    version: LEDGER_VERSION,
+    notes,
+    move,
+    marked,
+    replacing,
+    lastFailure,
+    actions,
+    refusals,
+    following,
+  });
 }

@@ -74,7 +74,7 @@ export class RoundLoop {
   #conditions = NO_CONDITIONS;
   #ledgerState: LedgerState = "unknown";
   #nextRoundDelayMs = ROUND_INTERVAL_MS;
-  /** Nomad refused this call about a client in the current round. It is reported when the round ends. */
+  /** This call has failed in the current round without ending it. It is reported when the round ends. */
   #refusal: Error | undefined;
   readonly #loggedWarnings = new Set<string>();
   readonly #keeper: EligibilityKeeper;
@@ -86,7 +86,7 @@ export class RoundLoop {
     this.#mover = new Mover({ ...deps, onStay });
   }
 
-  /** Runs until the signal aborts, and then makes the nodes eligible again. Never rejects. */
+  /** Runs until the signal aborts, and then removes its marks and makes the nodes eligible again. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { clock, mode, onRound } = this.deps;
     const round = async (until: AbortSignal) => {
@@ -117,7 +117,7 @@ export class RoundLoop {
   }
 
   async #runRound(mode: EligibilityMode, signal: AbortSignal): Promise<void> {
-    const { consul, clock, leads, conditions, planner } = this.deps;
+    const { consul, clock, leads, conditions, planner, marker } = this.deps;
     const datacenter = leads();
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
@@ -126,6 +126,7 @@ export class RoundLoop {
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
+      marker.resign();
       return;
     }
     if (mode === "off" && planner === undefined && this.#ledgerState === "idle") return;
@@ -133,8 +134,10 @@ export class RoundLoop {
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
-    const { notes, move } = stored.ledger;
-    this.#ledgerState = notes.length === 0 && move === undefined ? "idle" : "busy";
+    const { notes, move, marked } = stored.ledger;
+    this.#ledgerState = notes.length === 0 && move === undefined && marked === undefined ? "idle" : "busy";
+    // Marks come first, because they must also be removed while the view is stale or Nomad is down.
+    await marker.review(this.#beginRound(mode, stored, signal));
     if (mode !== "stopping" && (mode !== "off" || planner !== undefined)) {
       const inLedger = notes.map(({ node }) => node);
       this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());

@@ -61,6 +61,7 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
     ...connectConsul(consulSettingsFrom({}), { http }),
     self: read(async () => ({ hasAcls: true as const, ...(await api.self()) }), false),
     deniedWrites: read(async () => []),
+    mayMark: read(async () => false),
     leaderAddress: read(async () => (faults.has("no Consul leader") ? undefined : "127.0.0.1:8300"), false),
     nodes: read(api.nodes),
     members: read(api.members, false),

@@ -3,8 +3,10 @@ import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/ste
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../../src/features/steering/planner/move-planner.js";
 import { DependentJobs } from "../../../src/features/steering/moves/dependent-jobs.js";
+import { Marker } from "../../../src/features/steering/moves/marks/marker.js";
 import { HealthReader } from "../../../src/features/steering/health/health-reader.js";
 import { guardSpread, rankAffinities } from "../../../src/features/steering/ranks/blocks.js";
+import { ModelMarks } from "../model-marks.js";
 import type { RunningCluster } from "./running-cluster.js";
 import type { Job, Scheduler } from "./scheduler.js";
 
@@ -48,6 +50,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   });
   const dependents = new DependentJobs({ nomad, clock });
   const pause = { isPaused: false, allowsMoves: async () => true };
+  const marker = new Marker({ consul: new ModelMarks(), pause, clock, logger });
   const stopping = new AbortController();
   const ended = new RoundLoop({
     metrics: { setStays: () => {}, setMoves: () => {} },
@@ -57,6 +60,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
       nomad,
       health,
       dependents,
+      marker,
       pause,
       ranks: () => keeper.current(),
       scopeOf: (policy) => keeper.scopeOf(policy),
@@ -73,6 +77,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     nomad,
     health,
     dependents,
+    marker,
     pause,
     clock,
     logger,

@@ -1,4 +1,4 @@
-/** Undoes in Nomad what the controllers did. Their leader has only seconds for that when it stops, and may be dead. */
+/** Undoes in Nomad and Consul what the controllers did. Their leader has only seconds for that when it stops, and may be dead. */
 import { undefinedOnError } from "../../../agents/agent-error.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
@@ -42,6 +42,8 @@ export async function endPlacement(
   { endsRanks, sharesConsul = false }: PlacementEnd,
 ): Promise<Leftover[]> {
   const { consul, consulAdmin, datacenter } = connections;
+  // A leader that is left finds its marks gone, and marks again before it stops anything.
+  for (const mark of await consul.marks()) await consul.removeMark(mark);
   if (!sharesConsul) {
     // Removing the ranks can take minutes. The sidecars report a lost leader as long as the written policies are listed.
     if (endsRanks) {

@@ -43,6 +43,8 @@ export interface LeaderReport {
   namespaces?: readonly NamespacePermission[] | undefined;
   /** The jobs that the leader rebalances without a key. */
   selection?: Selection | undefined;
+  /** True if the leader's token may take an instance out of Consul's rotation before a stop. */
+  mayMark?: boolean | undefined;
 }
 
 /** Each entry of `staying` and `moves` becomes a series of a metric. */
@@ -61,6 +63,7 @@ const leaderReport = json.object({
     json.array(json.object({ name: json.text, refusal: json.textOrAbsent, permission: json.textOrAbsent })),
   ),
   selection: json.lenient(selectionField),
+  mayMark: json.lenient(json.boolean),
 });
 
 /** The lock is not signed, and can hold anything. An invalid field is left out. */

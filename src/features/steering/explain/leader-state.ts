@@ -31,11 +31,13 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     currentPolicies: policies.filter((policy) => statusOf(policy) && !statusOf(policy)?.problem),
     rankedNames: lock === undefined ? [] : parseRankStatuses(lock.value).map(({ policy }) => policy),
   };
-  return { statusOf, ledger, inputs, selection: parseSelection(lock?.value) };
+  // Without a leader, the explanation is of what an install with --rebalance would do.
+  const mayMark = lock === undefined || parseLeaderReport(lock.value).mayMark === true;
+  return { statusOf, ledger, inputs, selection: parseSelection(lock?.value), mayMark };
 }
 
 export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
-  return [ledger?.replacing ?? [], ledger?.move ?? []].flat();
+  return [ledger?.replacing ?? [], ledger?.move ?? [], ledger?.marked ?? []].flat();
 }
 
 function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {

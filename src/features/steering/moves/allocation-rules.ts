@@ -4,6 +4,7 @@ import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jo
 import { groupByKey } from "../../../base/group-by.js";
 import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js";
 import { lackOfStandIns, outageOf, primaryRole } from "./caller-rules.js";
+import { isMarkable } from "./marks/mark-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
 /** A group of three or more keeps this many healthy allocations during a move. */
@@ -15,6 +16,8 @@ export interface ProposedStop {
   /** The group's other allocations on these clients do not count as healthy. */
   avoided: ReadonlySet<string>;
   minHealthyOthers: number;
+  /** True if the leader's token may take the allocation out of Consul's rotation. */
+  mayMark?: boolean;
 }
 
 /**
@@ -30,7 +33,7 @@ export function reasonToStay(
   const { allocation, avoided, minHealthyOthers } = stop;
   const group = job.groups.get(allocation.group);
   if (group === undefined) return { code: "group-removed" };
-  const obstacle = tieToNode(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group));
+  const obstacle = tieToNode(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group, stop.mayMark));
   if (obstacle !== undefined) return obstacle;
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return { code: "old-version" };
@@ -100,19 +103,22 @@ function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: Pro
 }
 
 /** Returns why the group leaves only faulty nodes. dependent-jobs.ts has the reason that needs a look at other jobs. */
-export function riskOfMoving(group: MovableGroup): GroupObstacle | undefined {
-  return risksOfMoving(group)[0];
+export function riskOfMoving(group: MovableGroup, mayMark = false): GroupObstacle | undefined {
+  return risksOfMoving(group, mayMark)[0];
 }
 
-export function risksOfMoving({ count, isRescheduled, restartingService, health, services }: MovableGroup) {
+export function risksOfMoving(group: MovableGroup, mayMark = false): GroupObstacle[] {
+  const { count, isRescheduled, restartingService, health, services } = group;
   const risks: GroupObstacle[] = isRescheduled ? [] : [{ code: "not-rescheduled" }];
   // A group of one has accepted its outage, which a delay would only lengthen.
   if (count <= 1) return risks;
   if (restartingService !== undefined) risks.push({ code: "restarts-itself", service: restartingService });
   if (health.isUnchecked) risks.push({ code: "no-check" });
+  const canBeMarked = isMarkable(group);
+  if (mayMark && canBeMarked) return risks;
   const undelayed = services.filter(({ shutdownDelayMs }) => shutdownDelayMs === 0);
   for (const [task, [{ name }]] of groupByKey(undelayed, (service) => service.task))
-    risks.push({ code: "no-shutdown-delay", service: name, task });
+    risks.push({ code: "no-shutdown-delay", service: name, task, canBeMarked });
   return risks;
 }
 

@@ -18,6 +18,7 @@ import { StopGuard, type StopGuardDeps } from "./stop-guard.js";
 export interface EvacuatorDeps extends StopGuardDeps {
   nomad: NomadSteering;
   pause: { readonly isPaused: boolean };
+  marker: { readonly mayMark: boolean };
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** Gets the log fields for each allocation or job that cannot be moved. */
   onStay: (fields: { node?: string; job: string; allocation?: string; reason: string }) => void;
@@ -46,7 +47,11 @@ export class Evacuator implements MoveSearch {
     return [...this.#staysByJob.values()].flat();
   }
 
-  async findNextMove({ mode, ledger, conditions, signal }: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+  async findNextMove(
+    { mode, ledger, conditions, signal }: Round,
+    avoided: ReadonlySet<string>,
+    mayCheck: (job: JobName) => boolean,
+  ): Promise<MoveStep> {
     // Allocations are not moved off a node whose network has recovered.
     const notes = ledger.notes.filter(
       ({ node, phase }) => mode !== "off" && phase === "ineligible" && conditions.nodes.get(node)?.condition === "bad",
@@ -59,7 +64,8 @@ export class Evacuator implements MoveSearch {
         key,
         stays.filter((stay) => notes.some(({ node }) => node === stay.node)),
       );
-    return (await this.#turns.find(movable, (name) => this.#nextMoveInJob(name, notes, avoided, signal))) ?? {};
+    const check = (name: JobName) => this.#nextMoveInJob(name, notes, avoided, signal);
+    return (await this.#turns.find(movable, check, { hasTurn: mayCheck })) ?? {};
   }
 
   postpone(move: AllocationMove, forMs: number, reason: StayReason): void {
@@ -92,6 +98,7 @@ export class Evacuator implements MoveSearch {
         isOnFaultyNode: true,
         avoided: new Set([...avoided, note.clientId]),
         minHealthyOthers: minHealthyInEvacuation(job.groups.get(allocation.group)),
+        mayMark: this.deps.marker.mayMark,
       };
       let stay = await this.#obstacleTo(stop, job, live, signal);
       if (stay?.code === "old-version") stay = (await guard.reasonInUpdate(allocation.group, live, signal)) ?? stay;

@@ -4,11 +4,15 @@ import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import type { StayReason } from "./stay-reason.js";
 import type { Stay } from "./stay.js";
+import type { SafeStop } from "./stop-guard.js";
 
 /** A search only reads. mover.ts records its move in the ledger, and stops the allocation. */
 export interface MoveSearch {
-  /** The `avoided` clients are bad or unresponsive. Rejects with NomadError. */
-  findNextMove(round: Round, avoided: ReadonlySet<string>): Promise<MoveStep>;
+  /**
+   * Checks only the jobs that `mayCheck` allows. The `avoided` clients are bad or unresponsive. A move that needs a mark is
+   * dropped with its whole step, and must be found again after the wait. Rejects with NomadError.
+   */
+  findNextMove(round: Round, avoided: ReadonlySet<string>, mayCheck: (job: JobName) => boolean): Promise<MoveStep>;
   /** Skips the move's job for `forMs`, because its allocation could not be stopped. */
   postpone(move: AllocationMove, forMs: number, reason: StayReason): void;
   /** Returns why each allocation that should move has stayed. */
@@ -20,8 +24,8 @@ export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailu
   actions?: LedgerAction[];
   /** A sentence that says where the replacement is, for the move that ends or makes way in this step. */
   landing?: string | undefined;
-  /** The allocation of `move` is to be stopped. That was safe at the monotonic time `readAtMs`. */
-  stop?: { readAtMs: number };
+  /** The allocation of `move` is to be stopped. */
+  stop?: SafeStop;
 }
 
 export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {

@@ -1,26 +1,35 @@
 /**
  * Moves allocations, one step in each round: it records a move in the ledger, stops the allocation, and waits for Nomad's
- * replacement. All moves pass through here, so that two allocations of a group are never stopped at once.
+ * replacement. All moves pass through here, so that two allocations of a group are never stopped at once. An allocation that
+ * needs a mark gets that first, and is stopped only if its search finds the same move again after the wait.
  */
 import type { Logger } from "pino";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { PauseReader } from "../../placement/leader/pause.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
+import type { Marker, MarkRequest } from "./marks/marker.js";
 import type { MoveLimit } from "./move-limit.js";
 import { allocationText, type MoveSearch, type MoveStep, withLanding } from "./move-step.js";
 import { MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
+import { MAX_READING_AGE_MS } from "./stop-guard.js";
 
 export interface MoverDeps extends EvacuatorDeps, Pick<MoveTrackerDeps, "standingOf"> {
   planner?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
+  marker: Marker;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
 }
 
-/** A slow write or a paused process can come between the reading of a group's health and the stop. */
-const MAX_READING_AGE_MS = 5_000;
+interface MoverStep extends MoveStep {
+  toMark?: MarkRequest;
+}
+
+/** An evacuation holds up the next one until its replacement is healthy, so further marks would only expire. */
+const MAX_MARKED_EVACUATIONS = 3;
 const RETRY_REFUSED_STOP_AFTER_MS = 5 * CALL_LOST_AFTER_MS;
 
 export class Mover {
@@ -36,8 +45,11 @@ export class Mover {
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
   async step(round: Round): Promise<boolean> {
-    const { move, actions, landing, stop, ...parts } = await this.#nextStep(round);
-    const result = await round.write({ ...withLanding(round.ledger, landing), ...parts, move }, actions);
+    const { marker } = this.deps;
+    const { move, actions, landing, stop, toMark, ...parts } = await this.#nextStep(round);
+    const marked = marker.moves.concat(toMark?.move ?? []).filter((one) => one.allocationId !== move?.allocationId);
+    const changes = { ...parts, move, marked: marked.length === 0 ? undefined : marked };
+    const result = await round.write({ ...withLanding(round.ledger, landing), ...changes }, actions);
     if (result !== "written") return result === "conflict";
     if (parts.lastFailure !== undefined)
       this.deps.logger.warn(
@@ -45,7 +57,8 @@ export class Mover {
         "a replacement has failed: pausing moves for a better rank",
       );
     // The next job's move waits for this one, so the next round starts early.
-    if (round.ledger.move?.kind === "rank") round.confirmSoon();
+    if (round.ledger.move?.kind === "rank" || marked.length !== (round.ledger.marked?.length ?? 0)) round.confirmSoon();
+    if (toMark !== undefined) await marker.begin(toMark, round);
     if (move !== undefined && stop !== undefined) await this.#stop(move, stop.readAtMs, round);
     return true;
   }
@@ -64,10 +77,10 @@ export class Mover {
     return [...new Map(stays.map((stay) => [stay.allocationId, stay])).values()];
   }
 
-  async #nextStep(round: Round): Promise<MoveStep> {
+  async #nextStep(round: Round): Promise<MoverStep> {
     const { mode, ledger, conditions, signal } = round;
     const { move } = ledger;
-    const { planner } = this.deps;
+    const { planner, marker } = this.deps;
     const isOff = mode === "off" && planner === undefined;
     if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
     const { state, nodes } = conditions;
@@ -77,21 +90,45 @@ export class Mover {
         condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
       ),
     );
-    const evacuation = await this.#evacuator.findNextMove(round, avoided);
-    if (evacuation.move !== undefined || evacuation.actions !== undefined) return evacuation;
+    const due = marker.dueMove();
+    const marked = due === undefined ? marker.moves : [];
+    if (due?.kind !== "rank") {
+      const evacuating = marked.filter(({ kind }) => kind === "evacuation").length;
+      const evacuation =
+        evacuating < MAX_MARKED_EVACUATIONS ? await this.#search(this.#evacuator, round, avoided, due) : {};
+      if (due !== undefined || evacuating > 0 || (evacuation.move ?? evacuation.toMark ?? evacuation.actions))
+        return evacuation;
+    }
     // Only moves for a rank wait for earlier replacements, so a failed read of those must not hold up an evacuation.
     const progress = await this.#tracker.checkReplacing(ledger, signal);
     // A lingering allocation says nothing about other replacements, so no other job waits for it.
-    const replacing = progress.replacing?.filter(({ isLingering }) => !isLingering);
-    return {
-      ...progress,
-      ...(await planner?.findNextMove({ ...round, ledger: { ...ledger, ...progress, replacing } }, avoided)),
-    };
+    const open = progress.replacing?.filter(({ isLingering }) => !isLingering) ?? [];
+    // A marked allocation costs its group an instance too, so it counts toward the limit on overlapping moves.
+    const planned = { ...round, ledger: { ...ledger, ...progress, replacing: [...open, ...marked] } };
+    return { ...progress, ...(planner && (await this.#search(planner, planned, avoided, due))) };
   }
 
-  /** If the stop is skipped or fails, the move stays in the ledger until it times out, as after a lost call to Nomad. */
+  /** Searches the job of the `due` move, or else the jobs without a mark. A move that needs a mark is held back. */
+  async #search(
+    search: MoveSearch,
+    round: Round,
+    avoided: ReadonlySet<string>,
+    due?: AllocationMove,
+  ): Promise<MoverStep> {
+    const { marker } = this.deps;
+    const markedJobs = new Set(marker.moves.map(jobKey));
+    const mayCheck = (job: JobName) => (due === undefined ? !markedJobs.has(jobKey(job)) : jobKey(job) === jobKey(due));
+    const step = await search.findNextMove(round, avoided, mayCheck);
+    const { move, stop: { mark: plan } = {} } = step;
+    if (due === undefined) return move && plan ? { toMark: { move, plan, search } } : step;
+    if (move?.allocationId === due.allocationId) return plan === undefined || marker.hasLasted(due, plan) ? step : {};
+    marker.drop(due);
+    return move === undefined ? step : {};
+  }
+
+  /** If the stop is skipped or fails, the move stays in the ledger until it times out, as after a lost call to Nomad. Its mark goes at once. */
   async #stop(move: AllocationMove, readAtMs: number, round: Round): Promise<void> {
-    const { nomad, planner, pause, clock, logger } = this.deps;
+    const { nomad, planner, marker, pause, clock, logger } = this.deps;
     if (!(await pause.allowsMoves(round.signal))) return;
     const ageMs = clock.monoMs() - readAtMs;
     if (ageMs > MAX_READING_AGE_MS) {
@@ -101,6 +138,7 @@ export class Mover {
     }
     try {
       await nomad.stopAllocation(move.namespace, move.allocationId, { signal: round.signal });
+      marker.noteStopped(move);
       round.confirmSoon();
     } catch (error) {
       for (const search of this.#searches) search.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));

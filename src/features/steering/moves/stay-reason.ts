@@ -15,6 +15,7 @@ import { quoteForShell } from "../../../base/text/shell-word.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import { formatTimeSpan, formatUtcTime } from "../../../base/text/time-text.js";
 import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } from "../health/health-text.js";
+import { CALLER_NOTICE_MS } from "./marks/mark-rules.js";
 
 const MAX_NAMED_JOBS = 5;
 
@@ -36,9 +37,7 @@ const REASONS = {
     "no-check": () =>
       "None of the group's services has a check, so a replacement would get requests before it is ready. " +
       "Add a check to the service that takes the requests.",
-    "no-shutdown-delay": ({ service, task }: { service: string; task?: string | undefined }) =>
-      `The service "${service}" has no effective shutdown_delay, so a move could make requests fail. Add shutdown_delay = "10s" to ` +
-      (task === undefined ? "the group." : `the task "${task}", because a group's delay does not cover it.`),
+    "no-shutdown-delay": noShutdownDelayText,
     "must-not-overlap": () =>
       "The group's disconnect block has replace = false, and two copies could run if a client lost contact during a move. " +
       "Stop the allocation yourself while its client is reachable, or remove that setting.",
@@ -177,6 +176,8 @@ const REASONS = {
     "health-unknown": (reason: UnhealthyAllocation) =>
       `The leader cannot tell whether the group is healthy. ${healthText(reason)}`,
     "call-failed": failedCallText,
+    "mark-failed": ({ error }: { error: string }) =>
+      `The leader could not take the allocation out of Consul's rotation, and will try again. ${error}`,
   },
 } satisfies Record<string, Record<string, Wording<never>>>;
 
@@ -256,6 +257,16 @@ function tooManyMissesText({
     `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next ` +
     "deployment. If the job cannot run outside the target's zone, exclude those nodes with a constraint, " +
     "or use the output of `hypercore policy render --no-spread`."
+  );
+}
+
+function noShutdownDelayText(reason: { service: string; task?: string | undefined; canBeMarked: boolean }): string {
+  const { service, task, canBeMarked } = reason;
+  const place = task === undefined ? "the group" : `the task "${task}", because a group's delay does not cover it`;
+  return (
+    `The service "${service}" has no effective shutdown_delay, so a move could make requests fail. ` +
+    `Add shutdown_delay = "${CALLER_NOTICE_MS / 1_000}s" to ${place}. Adding it restarts nothing.` +
+    (canBeMarked ? " After `hypercore install --rebalance`, the group needs no delay." : "")
   );
 }
 

@@ -1,16 +1,17 @@
 /**
- * Makes the last check before a stop. It reads whether the stop would restart other jobs, whether the rest of the group
- * serves, and whether the group is being updated.
+ * Makes the last check before a mark and before a stop. It reads whether the stop would restart other jobs, whether the
+ * rest of the group serves, and whether the group is being updated.
  */
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { HealthOf } from "../health/health.js";
+import type { HealthOf, Rotation } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
 import type { DependentJobs } from "./dependent-jobs.js";
+import { CALLER_NOTICE_MS, waitAfterMarkMs } from "./marks/mark-rules.js";
 import { stalledUpdate } from "./stalled-update.js";
 import type { StayReason, Verdict } from "./stay-reason.js";
 
@@ -21,10 +22,26 @@ export interface StopGuardDeps {
   clock: Pick<Clock, "monoMs">;
 }
 
+/** A slow write or a paused process can come between the reading of a group's health and a mark or a stop. */
+export const MAX_READING_AGE_MS = 5_000;
+
+/** Says how an allocation leaves Consul's rotation before its stop. */
+export interface MarkPlan extends Rotation {
+  waitMs: number;
+  isOnFaultyNode: boolean;
+  /** True if the stop is allowed only because of the mark. */
+  isNeeded: boolean;
+  readAtMs: number;
+  /** Reads the group again, and judges the same stop. Rejects with NomadError. */
+  judgeAgain: (signal: AbortSignal) => Promise<Verdict<SafeStop>>;
+}
+
 export interface SafeStop {
   /** The monotonic time at which the reading began. */
   readAtMs: number;
   served: Served | undefined;
+  /** Absent if the allocation is stopped without a mark. */
+  mark?: MarkPlan | undefined;
 }
 
 interface GroupReading {
@@ -54,10 +71,15 @@ export class StopGuard {
     this.#byGroup.set(group, reading);
     const stay = reading.update ?? reasonToStay(stop, this.job, reading.live, reading.healthOf);
     if (stay !== undefined) return { stay };
+    // A marked sibling counts as healthy, but gets no requests.
+    if (reading.live.some((one) => one.id !== stop.allocation.id && reading.healthOf(one).rotation?.hasMark))
+      return { stay: { code: "queued" } };
+    const marking = this.#planMark(stop, reading);
+    if (marking.stay !== undefined) return marking;
     const instances = reading
       .healthOf(stop.allocation)
       .instances?.map(({ key, service, level }) => ({ key, service, level }));
-    return { readAtMs: reading.readAtMs, served: instances && { jobVersion: this.job.version, instances } };
+    return { readAtMs: reading.readAtMs, served: instances && { jobVersion: this.job.version, instances }, ...marking };
   }
 
   /** Returns a reason if the stop would restart other jobs or groups. Rejects with NomadError. */
@@ -80,6 +102,20 @@ export class StopGuard {
     // A stop reopens a group that a deployment has finished. If its deadline has passed, Nomad fails the whole deployment.
     const wait = deploying.all.includes(group) ? ({ code: "deploying" } as const) : undefined;
     return stalledUpdate({ job, allocations, deploying }, group) ?? wait;
+  }
+
+  #planMark(stop: ProposedStop, { healthOf, readAtMs }: GroupReading): Verdict<Pick<SafeStop, "mark">> {
+    const { allocation, isOnFaultyNode, mayMark } = stop;
+    const group = this.job.groups.get(allocation.group);
+    const waitMs = group && mayMark ? waitAfterMarkMs(group) : 0;
+    if (waitMs === 0) return {};
+    // The whole time is left only if a service has no delay of its own.
+    const isNeeded = !isOnFaultyNode && waitMs === CALLER_NOTICE_MS;
+    const { rotation } = healthOf(allocation);
+    if (rotation === undefined)
+      return isNeeded ? { stay: { code: "mark-failed", error: "Its services cannot be read." } } : {};
+    const judgeAgain = (signal: AbortSignal) => new StopGuard(this.deps, this.job).judge(stop, signal);
+    return { mark: { waitMs, isOnFaultyNode, isNeeded, readAtMs, judgeAgain, ...rotation } };
   }
 
   /** The allocations are listed again, because the plans since the last list can take seconds. */

@@ -63,6 +63,7 @@ export interface MovePlannerDeps
     Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
+  marker: { readonly mayMark: boolean };
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
@@ -147,7 +148,11 @@ export class MovePlanner implements MoveSearch {
     return this.#jobs;
   }
 
-  async findNextMove(round: Round, avoided: ReadonlySet<string>): Promise<MoveStep> {
+  async findNextMove(
+    round: Round,
+    avoided: ReadonlySet<string>,
+    mayCheck: (job: JobName) => boolean,
+  ): Promise<MoveStep> {
     const { ledger, datacenter, conditions, signal } = round;
     const { following: stored, ...moves } = ledger;
     const ranked = this.deps.ranks();
@@ -178,6 +183,7 @@ export class MovePlanner implements MoveSearch {
     };
     const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
       hasTurn: (name) =>
+        mayCheck(name) &&
         (ranked !== undefined || this.#jobs.rebalanced.has(jobKey(name))) &&
         hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
@@ -306,7 +312,7 @@ export class MovePlanner implements MoveSearch {
       check.clients.flatMap((client) => (client.held && candidate.policy !== NO_POLICY ? client.id : [])),
     );
     const wanted = choice.targets.filter((id) => !held.has(id));
-    const stop = proposedStop(candidate, search.avoided);
+    const stop = proposedStop(candidate, search.avoided, this.deps.marker);
     const hold =
       reasonNotToRecord(candidate, check.job, search.dryRuns) ??
       (await this.#reasonToHold(candidate, wanted, check, search)) ??
@@ -341,7 +347,7 @@ export class MovePlanner implements MoveSearch {
     const { delays, pause } = this.deps;
     const { job, all, live, clients, avoided, guard } = check;
     if (pause.isPaused) return { code: "paused" };
-    const stay = reasonToStay(proposedStop(candidate, avoided), job, live);
+    const stay = reasonToStay(proposedStop(candidate, avoided, this.deps.marker), job, live);
     if (stay?.code === "old-version")
       return (await guard.reasonInUpdate(candidate.allocation.group, all, search.signal)) ?? stay;
     const reachable = reachableClients(candidate, job, clients);
@@ -446,9 +452,10 @@ function reasonToMove({ goal, policy, rank }: Candidate): string {
 function proposedStop(
   { allocation, group, isOnFaultyNode }: RankedAllocation,
   avoided: ReadonlySet<string>,
+  { mayMark }: MovePlannerDeps["marker"],
 ): ProposedStop {
   // Other allocations on the same node may count as healthy. Otherwise, if two of three ran on a bad node, neither could
   // ever leave it.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-  return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group) };
+  return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group), mayMark };
 }

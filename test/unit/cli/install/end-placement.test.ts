@@ -8,8 +8,13 @@ const UNTIL_INELIGIBLE_S = 150;
 
 const holding = (...ids: string[]) => ({ isHeld: async (id: string) => ids.includes(id) });
 
+function consulOf({ kv, marks }: EligibilityModel) {
+  const calls = { marks: marks.marks.bind(marks), removeMark: marks.removeMark.bind(marks) };
+  return Object.assign(kv, { nodeEntry: async () => null }, calls);
+}
+
 function uninstall(model: EligibilityModel, endsRanks = true, held = holding()) {
-  const consul = Object.assign(model.kv, { nodeEntry: async () => null });
+  const consul = consulOf(model);
   const nomad = { steering: model.nomad(), clients: async () => [] };
   return endPlacement({ consul, nomad, datacenter: "dc1" } as unknown as Connections, held, { endsRanks });
 }
@@ -42,7 +47,7 @@ describe("endPlacement", () => {
         ibrl_price: "0.04",
       }),
     );
-    const consul = Object.assign(new EligibilityModel(0).kv, { nodeEntry: async () => null });
+    const consul = consulOf(new EligibilityModel(0));
     const nomad = {
       clients: async () => [{ id: "new", isReady: true }],
       clientDetails: async () => ({ meta }),
@@ -53,6 +58,15 @@ describe("endPlacement", () => {
     expect(meta.size).toBe(4);
     await endPlacement(connections, holding(), { endsRanks: true });
     expect([...meta.keys()]).toEqual(["ibrl_price"]);
+  });
+
+  test("puts an instance back into rotation that a dead leader has marked", async () => {
+    const model = new EligibilityModel(3);
+    model.addJobOnNodes("shop", [1, 2, 3]);
+    await model.marks.addMarks("node-3", ["_nomad-task-shop-2-group-web"]);
+    expect(model.marks.present).toHaveLength(1);
+    await uninstall(model);
+    expect(model.marks.present).toEqual([]);
   });
 
   test.each([true, false])("deletes the targets' history only if it ends the ranks: %s", async (endsRanks) => {
@@ -128,8 +142,7 @@ describe("endPlacement", () => {
   test("forgets the written policies before the slow removal of the ranks", async () => {
     const model = cluster();
     const calls: string[] = [];
-    const consul = Object.assign(model.kv, {
-      nodeEntry: async () => null,
+    const consul = Object.assign(consulOf(model), {
       kvDelete: async () => void calls.push("forget"),
     });
     const clients = async () => {

@@ -48,19 +48,19 @@ export function rebalanceModeOf(group: MovableGroup): MoveMode | undefined {
 }
 
 /** Returns what keeps the group from being rebalanced, whether or not it has opted in. */
-export function reasonNotToRebalance(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
+export function reasonNotToRebalance(job: MovableJob, group: MovableGroup, mayMark = false): GroupObstacle | undefined {
   if (!job.isService) return { code: "not-a-service" };
-  return tieToNode(group) ?? reasonTooSmall(group) ?? riskOfMoving(group);
+  return tieToNode(group) ?? reasonTooSmall(group) ?? riskOfMoving(group, mayMark);
 }
 
 /** Returns why no allocation of the group follows the ranks, or undefined if they do, if only in a dry run. */
-export function reasonNotToFollow(job: MovableJob, group: MovableGroup): GroupObstacle | undefined {
+export function reasonNotToFollow(job: MovableJob, group: MovableGroup, mayMark = false): GroupObstacle | undefined {
   if (!job.isService) return { code: "not-a-service" };
   const hasOptedIn = job.followsRanks || job.isDryRun;
   if (hasOptedIn && !group.followsRanks && !group.isDryRun) return { code: "opted-out", key: FOLLOW_META_KEY };
   if (policiesOf(group).length !== 1) return { code: "not-one-policy" };
   const obstacle = tieToNode(group) ?? reasonTooSmall(group);
-  return obstacle ?? (hasOptedIn ? riskOfMoving(group) : { code: "not-opted-in" });
+  return obstacle ?? (hasOptedIn ? riskOfMoving(group, mayMark) : { code: "not-opted-in" });
 }
 
 /** Returns true if the group's allocations move, or get a reason to stay that a notice can report. */

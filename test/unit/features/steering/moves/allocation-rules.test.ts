@@ -50,9 +50,9 @@ describe("a group with services", () => {
 
   test.each([
     { group: { Services: [{ Name: "web" }] }, remedy: /Add a check/ },
-    { group: NO_DELAY, remedy: /"web" has no effective .* to the group\.$/ },
-    { group: { ...NO_DELAY, Tasks: [main(), { ...PROXY, ...DELAY }] }, remedy: /to the group\.$/ },
-    { group: { ...NO_DELAY, Tasks: [main({ Leader: true }), { Name: "proxy", ...DELAY }] }, remedy: /to the group\.$/ },
+    { group: NO_DELAY, remedy: /"web" has no effective .* "20s" to the group\. Adding it restarts nothing/ },
+    { group: { ...NO_DELAY, Tasks: [main(), { ...PROXY, ...DELAY }] }, remedy: /to the group\. / },
+    { group: { ...NO_DELAY, Tasks: [main({ Leader: true }), { Name: "proxy", ...DELAY }] }, remedy: /to the group\. / },
     { group: { Services: null, Tasks: [main(SERVICE)] }, remedy: /to the task "main"/ },
   ])("leaves only a faulty node, and is told $remedy (case %#)", async ({ group, remedy }) => {
     await expectToLeaveOnlyFaultyNodes({ group, prepare: startBothTasks }, remedy);

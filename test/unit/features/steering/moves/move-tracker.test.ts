@@ -19,7 +19,13 @@ async function afterFirstStop({
   model.ranks = [1, 1, 3, 1];
   const job = model.addJobOnNodes("api", onNodes, {
     followsRanks: !isEvacuated,
-    group: { Affinities: rankAffinities("near"), Meta: { ibrl_min_healthy: "0" }, Services: services(), ...group },
+    group: {
+      Affinities: rankAffinities("near"),
+      Meta: { ibrl_min_healthy: "0" },
+      Services: services(),
+      ShutdownDelay: 20e9,
+      ...group,
+    },
   });
   job.allocations.forEach((one, i) => (one.checks = isStandby && i === 0 ? DOWN : UP));
   if (isEvacuated) model.setNode(3, "bad");
