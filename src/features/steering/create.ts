@@ -40,6 +40,8 @@ export function createSteering(core: Core, placement: Placement, availability: R
       logger.warn({}, "--nomad-eligibility has no effect on this sidecar, because it runs without --enable-placement");
     if (settings.rankedPolicies.length > 0)
       logger.warn({}, "--nomad-policies has no effect on this sidecar, because it runs without --enable-placement");
+    if (settings.selection.include.length > 0)
+      logger.warn({}, "--rebalance has no effect on this sidecar, because it runs without --enable-placement");
   }
   const leads = () => (election.isLeading ? self.nodeRef?.datacenter : undefined);
   const stillLeads = (signal: AbortSignal) => lock.stillHeld(signal);
@@ -78,7 +80,10 @@ export function createSteering(core: Core, placement: Placement, availability: R
   });
   const marker = new Marker({ consul, pause, clock, logger });
   lock.addReport(() => ({ mayMark: marker.mayMark }));
+  const selection = () => ({ ...settings.selection, targetServices: ranks.targetServices() });
+  lock.addReport(() => ({ selection: selection() }));
   const planner = new MovePlanner({
+    selection,
     nomad: nomad.steering,
     health,
     dependents,
