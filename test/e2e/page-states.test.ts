@@ -701,7 +701,7 @@ describe("web UI, tab Placement", () => {
 
   test("shows a pause and a reason, and a job whose name contains HTML stays text", async () => {
     const id = "<img src=x><i>api</i>";
-    const following = { attempts: [], stays: [{ allocationId: allocationId(0, 0), reason: "No room." }] };
+    const following = { stays: [{ allocationId: allocationId(0, 0), reason: "No room." }] };
     await withPage(
       inTwoZones({ jobs: [{ id, hosts: [1, 3, 4] }], ledger: { following }, pausedUntilMs: NOW_MS + 60_000 }),
       async (page) => {

@@ -51,28 +51,8 @@ export const servedFields = {
   instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
 };
 
-/** What a move of the planner is for, the most important first. planner/goals.ts measures them. */
-export const GOALS = [
-  "faulty", // No allocation runs on a poor or refused client.
-  "near", // At least half of the group runs in the target's zone.
-  "far", // At most three quarters do.
-  "rank", // Each allocation has the best rank that its affinities tell apart.
-  "spread", // The group is spread out as its own spread blocks ask.
-  "crowding", // No client runs half of the group while an equally good one runs none.
-] as const;
-export type Goal = (typeof GOALS)[number];
-
-/** Any other goal evens a group out, which is never urgent. */
-export function seeksBetterRank(goal: Goal): boolean {
-  return goal === "faulty" || goal === "near" || goal === "rank";
-}
-
-export function isRebalancing(goal: Goal | undefined): boolean {
-  return goal === "spread" || goal === "crowding";
-}
-
-/** A leader of release 0.13 drops the field, and a later one might have other goals. */
-const goal = lenient(stringEnum(GOALS));
+/** The name of a row in planner/goals.ts. An evacuation has none, nor has a move of release 0.13. */
+const goal = lenient(text);
 
 /** Describes an allocation that is being moved off its node. */
 export type StoredMove = RecordOf<typeof moveFields>;
@@ -111,52 +91,39 @@ const storedMove = mapped(object(moveFields), (move): AllocationMove => ({
   kind: move.rankReason === undefined ? "evacuation" : "rank",
 }));
 
-/** Describes an allocation's last move toward a better rank, or to the far side, until that has shown a lasting gain. */
-export type FollowAttempt = RecordOf<typeof attemptFields>;
+/** Describes a group's last move for some goals, and counts those before it (planner/attempts.ts). */
+export type Attempt = RecordOf<typeof attemptFields>;
 const attemptFields = {
   namespace: text,
   jobId: text,
   jobVersion: count,
   group: text,
-  allocationId: text,
-  allocationName: text,
-  /** The rank of the node that the allocation left. */
-  rank: count,
-  streak: optional(
-    object({
-      atMs: count,
-      rulesHash: text,
-      /** The ID of one of the better clients. */
-      target: text,
-      /** The ID that the policy's service had (ranks/target-moves.ts). */
-      serviceId: optional(text),
-      /** Before the move, this many allocations of the group had `rank` or a worse one. */
-      worseCopies: count,
-      /** The most better clients at any move, up to the group's count. */
-      betterClients: optional(count),
-      /** `moves` counts since the last gain that lasted, and `misses` since the last gain. */
-      moves: count,
-      misses: count,
-      /** A replacement has failed. */
-      hasFailed: optional(flag),
-      /** The goal was the far side, which counts as the better one here. */
-      isOutward: optional(flag),
-      /** The IDs of the poor client that the allocation left, and of the poor one that Nomad chose. */
-      missedOn: optional(arrayOrEmpty(text)),
-    }),
-  ),
-};
-
-/** Describes how a group's rebalancing has fared (planner/rebalance/misses.ts). */
-export type Rebalancing = RecordOf<typeof rebalancingFields>;
-const rebalancingFields = {
-  namespace: text,
-  jobId: text,
-  group: text,
   rulesHash: text,
-  missesAtMs: arrayOrEmpty(count),
-  /** The last move and the client that it left, unless it was a miss. */
-  lastMove: optional(object({ allocationId: text, clientId: text, goal, atMs: count, hasGained: flag })),
+  goal: text,
+  atMs: count,
+  allocationId: text,
+  /** The ID and the rank of the client that the allocation left. */
+  clientId: text,
+  rank: count,
+  /** The ID of one of the clients for which it was stopped. */
+  target: text,
+  /** The ID that the policy's service had (ranks/target-moves.ts). */
+  serviceId: optional(text),
+  /** A move is `void` if it was not made, or if other changes hide its result. */
+  result: stringEnum(["open", "gain", "miss", "void"] as const),
+  /** The group's misses, among which an open move counts. */
+  misses: count,
+  missedAtMs: optional(count),
+  /** The name of the allocation of each move since the last gain that lasted. */
+  moved: arrayOrEmpty(text),
+  /** A replacement has failed. */
+  hasFailed: optional(flag),
+  /** Before the move, this many of the group's allocations ran on clients that would not have been a gain. */
+  shortOfGoal: count,
+  /** The most clients that would have been one at any move, up to the group's count. */
+  choices: count,
+  /** The poor clients that an allocation left, or that Nomad chose, in a recent miss from one to another. */
+  poorClients: arrayOrEmpty(object({ id: text, atMs: count })),
 };
 
 /** How a move in the history has fared. */
@@ -204,13 +171,12 @@ const dryRunFields = {
 /** Holds the state of the jobs that follow their ranks or are rebalanced. */
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
-  attempts: arrayOrEmpty(object(attemptFields)),
+  /** A leader of release 0.14 drops this list, and keeps `attempts` and `rebalancing`, which have other shapes. */
+  groupAttempts: optional(arrayOrEmpty(object(attemptFields))),
   /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
   stays: arrayOrEmpty(object({ allocationId: text, goal, code: optional(text), reason: string })),
   /** A list of its own, so that dry runs cannot push the actions out. */
   dryRuns: optional(arrayOrEmpty(object(dryRunFields))),
-  /** A leader of release 0.13 drops this list. It would take an attempt for a move toward a better rank. */
-  rebalancing: optional(arrayOrEmpty(object(rebalancingFields))),
 };
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
@@ -238,7 +204,6 @@ export interface Ledger {
 
 /** A call to Nomad that shows no effect after this time is assumed to be lost. */
 export const CALL_LOST_AFTER_MS = 60_000;
-const MAX_HISTORY_ACTIONS = 200;
 /** The ledger keeps this many present refusals, and as many past ones. */
 const MAX_REFUSALS = 50;
 const LEDGER_VERSION = 1;
@@ -259,10 +224,6 @@ export class LedgerError extends Error {
   override readonly name = "LedgerError";
   readonly code = "invalid-ledger";
   readonly transient = false;
-}
-
-export function appendToHistory(ledger: Ledger, actions: readonly LedgerAction[]): Ledger {
-  return { ...ledger, actions: [...ledger.actions, ...actions].slice(-MAX_HISTORY_ACTIONS) };
 }
 
 /** Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. */

@@ -11,7 +11,7 @@ import { ledgerKey } from "../placement/leader/ledger-key.js";
 import type { MoveCount } from "../placement/leader/leader-report.js";
 import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
 import { addToArchive, appendToHistory } from "./round/history.js";
-import { countEndedMoves, NO_MOVES } from "./round/move-counts.js";
+import { countEndedMoves, NO_MOVES } from "./planner/move-counts.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
 import type { MovePlanner } from "./planner/move-planner.js";

@@ -8,7 +8,7 @@ import { amongOf, formatAmong } from "../../../policy/file/among.js";
 import { hasTarget } from "../../../policy/file/policy.js";
 import type { Target } from "../../placement/targets/target.js";
 import type { RenderedBlocks } from "../planner/jobs/rendered-blocks.js";
-import { isRebalancing } from "../ledger.js";
+import { isRebalancing } from "../planner/goals.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { rankByBands } from "../ranks/bands.js";
 import { isClearlyWorse, RANK, type Rank } from "../ranks/rank.js";

@@ -5,8 +5,9 @@ import { parseLeaderReport, parseSelection } from "../../placement/leader/leader
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
-import { pauseAfterFailure } from "../planner/timing-rules.js";
-import { type AllocationMove, isRebalancing, type Ledger, parseLedger } from "../ledger.js";
+import { isRebalancing } from "../planner/goals.js";
+import { pauseAfterFailure } from "../planner/stay-rules.js";
+import { type AllocationMove, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 

@@ -3,13 +3,12 @@ import { missingCapability } from "../../../agents/nomad/api.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../base/group-by.js";
 import { errorMessage } from "../../../runtime/error-message.js";
-import type { Goal } from "../ledger.js";
 import type { StayReason } from "./stay-reason.js";
 
 export interface Stay extends JobName {
   allocationId: string;
-  /** What the move would be for. An evacuation lacks this field and the next two. */
-  goal?: Goal;
+  /** The name of the goal (planner/goals.ts). An evacuation lacks this field and the next two. */
+  goal?: string;
   policy?: string | undefined;
   isOnFaultyNode?: boolean;
   reason: StayReason;

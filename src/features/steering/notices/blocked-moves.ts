@@ -4,7 +4,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { policiesOf } from "../planner/jobs/movable-groups.js";
-import { hasTurn } from "../planner/timing-rules.js";
+import { hasTurn } from "../planner/stay-rules.js";
 import type { Ledger } from "../ledger.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
 import { classOf, stayText } from "../moves/stay-reason.js";

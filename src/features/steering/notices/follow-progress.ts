@@ -6,8 +6,9 @@ import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { isConsidered, policiesOf, reasonNotToFollow } from "../planner/jobs/movable-groups.js";
 import type { MovePlanner } from "../planner/move-planner.js";
-import { hasTurn } from "../planner/timing-rules.js";
-import { type AllocationMove, type Ledger, seeksBetterRank } from "../ledger.js";
+import { isUrgent } from "../planner/goals.js";
+import { hasTurn } from "../planner/stay-rules.js";
+import type { AllocationMove, Ledger } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
 import { classOf, isWellPlaced, stayText } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
@@ -26,7 +27,7 @@ export interface JobProgress extends JobName {
 
 /** Returns true if the group's blocks ask for a better rank than the allocation has. An uneven spread does not count. */
 function lagsBehind({ goal, reason }: Stay): boolean {
-  return goal !== undefined && seeksBetterRank(goal) && !isWellPlaced(reason) && reason.code !== "ranks-not-preferred";
+  return isUrgent(goal) && !isWellPlaced(reason) && reason.code !== "ranks-not-preferred";
 }
 
 /** A client that is only more expensive is no reason to wake anyone. `target` is that of the stay's policy. */
@@ -70,9 +71,7 @@ function progressOf(
   );
   if (groups.length === 0) return undefined;
   const isOwn = ({ group, goal, ...name }: AllocationMove) =>
-    jobKey(name) === jobKey(job) &&
-    groups.some(([one]) => one === group) &&
-    (goal === undefined || seeksBetterRank(goal));
+    jobKey(name) === jobKey(job) && groups.some(([one]) => one === group) && (goal === undefined || isUrgent(goal));
   if ((ledger.replacing ?? []).concat(ledger.move ?? []).some(isOwn))
     return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
   const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");

@@ -3,9 +3,8 @@ import type { GroupAllocation } from "../../../agents/nomad/steering/allocations
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { DRY_RUN } from "../../../agents/nomad/steering/move-keys.js";
 import { groupByKey } from "../../../base/group-by.js";
-import { type Goal, GOALS, isRebalancing, seeksBetterRank } from "../ledger.js";
-import type { StayReason, Verdict } from "../moves/stay-reason.js";
-import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
+import type { Verdict } from "../moves/stay-reason.js";
+import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import {
   followModeOf,
@@ -16,9 +15,9 @@ import {
   rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
-import { countOn, gainOf, type Layout, mayLeaveNearSide, measuresOf, sidesOf } from "./goals.js";
+import { gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
+import { countOn, type Layout } from "./measures.js";
 import { createRuleCheck, type JobLayout } from "./jobs/own-blocks.js";
-import { surplusSide } from "./jobs/rendered-blocks.js";
 
 export interface ObservedJob extends JobLayout {
   job: MovableJob;
@@ -79,10 +78,11 @@ function candidatesIn(
     const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
     return measures.flatMap((measure) => {
       const { goal } = measure;
-      const mode = isRebalancing(goal) ? rebalanceMode : followMode;
-      const scope = { ...scopeOf(policy), ...(isRebalancing(goal) && { crossesUnasked: true }) };
+      const isRebalancing = goal.urgency === "rebalancing";
+      const mode = isRebalancing ? rebalanceMode : followMode;
+      const scope = { ...scopeOf(policy), ...(isRebalancing && { crossesUnasked: true }) };
       const gaining = gains.get(measure) ?? [];
-      const choice = mode && choose(ranked, goal, gaining, { ...observed, layout, usable, scope });
+      const choice = mode && choose(ranked, measure, gaining, { ...observed, layout, usable, scope });
       if (choice === undefined) return [];
       const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
       const candidate = { ...ranked, goal, isDryRun: mode === DRY_RUN, choice };
@@ -95,7 +95,7 @@ function candidatesIn(
 export function layoutOf(
   groupName: string,
   { job, live, clients, avoided, valuesOf }: ObservedJob,
-): Layout | undefined {
+): Layout<RankedClient> | undefined {
   const group = job.groups.get(groupName);
   const used = live
     .filter((one) => one.group === groupName)
@@ -106,25 +106,28 @@ export function layoutOf(
 /** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */
 function choose(
   ranked: RankedAllocation,
-  goal: Goal,
+  measure: GoalMeasure,
   gaining: readonly RankedClient[],
   comparison: Comparison,
 ): Candidate["choice"] | undefined {
   const { job, layout, usable, scope } = comparison;
   const allowed = alternatives(ranked, job, gaining, scope);
   if (allowed.length === 0) {
-    const stay = reasonForNoGain(ranked, goal, gaining, comparison);
+    const crossing = { ...ranked, group: { ...ranked.group, crossesDatacenters: true, keepsDatacenter: false } };
+    const stay = measure.withoutTarget?.(ranked.client, {
+      better: () => betterClients(ranked, job, usable, scope),
+      needsToCross: () => alternatives(crossing, job, gaining, scope).length > 0,
+    });
     return stay && { stay };
   }
   // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
   if (isSingle(ranked) && ranked.rank === RANK.runnerUp && betterClients(ranked, job, usable, scope).length > 1)
     return { stay: { code: "small-gain" } };
-  const limit = siblingLimit(ranked, goal, layout);
+  const limit = siblingLimit(ranked, measure);
   const free = allowed.filter((client) => countOn(layout, client) < limit).map(({ id }) => id);
   if (free.length === 0 && ranked.isOnFaultyNode)
     return { stay: { code: "no-allowed-node", rules: ["distinct_hosts"] } };
-  if (free.length === 0)
-    return { stay: goal === "far" ? { code: "no-far-node", needsToCross: false } : { code: "better-nodes-taken" } };
+  if (free.length === 0) return { stay: measure.whenTaken ?? { code: "better-nodes-taken" } };
   const rules = free.map(createRuleCheck(ranked, comparison));
   const targets = free.filter((_, i) => rules[i] === undefined);
   if (targets.length > 0) return { targets };
@@ -133,35 +136,9 @@ function choose(
 }
 
 /** A target must run fewer of the group's allocations than this. */
-function siblingLimit({ group, client, rank, isOnFaultyNode }: RankedAllocation, goal: Goal, layout: Layout): number {
+function siblingLimit({ group, client, isOnFaultyNode }: RankedAllocation, measure: GoalMeasure): number {
   if (group.hasDistinctHosts) return 1;
   if (isOnFaultyNode || group.count === 1) return Infinity;
   // Nomad's penalty for a client with all siblings cancels any rank, and the client would be a single point of failure.
-  const siblings = group.count - 1;
-  // Rank 2 exists so that a single best node does not get all allocations.
-  return goal === "rank" && rank === RANK.runnerUp ? Math.min(siblings, countOn(layout, client)) : siblings;
-}
-
-/** Returns a reason if the allocation looks misplaced although no move is allowed, so that its owner learns why. */
-function reasonForNoGain(
-  ranked: RankedAllocation,
-  goal: Goal,
-  gaining: readonly RankedClient[],
-  { job, layout, usable, scope }: Comparison,
-): StayReason | undefined {
-  const { client, group, policy, rank } = ranked;
-  const surplus = surplusSide(group.count, sidesOf(layout));
-  if (goal === "far") {
-    if (surplus !== "near" || !mayLeaveNearSide(layout)(client)) return undefined;
-    const crossing = { ...ranked, group: { ...group, crossesDatacenters: true, keepsDatacenter: false } };
-    return { code: "no-far-node", needsToCross: alternatives(crossing, job, gaining, scope).length > 0 };
-  }
-  const better =
-    seeksBetterRank(goal) && goal !== "faulty" && isGood(rank) ? betterClients(ranked, job, usable, scope) : [];
-  if (better.length === 0) return undefined;
-  if (goal === "rank") return { code: "ranks-not-preferred" };
-  const isChanging = ({ sides, confirmedSides }: RankedClient) => sides?.has(policy) && !confirmedSides?.has(policy);
-  if (isChanging(client) || (surplus === "far" && better.every(isChanging))) return { code: "ranks-changing" };
-  const isFar = client.confirmedSides?.get(policy) === "far";
-  return { code: isFar && surplus !== "far" ? "far-by-design" : "ranks-count-alike" };
+  return Math.min(group.count - 1, measure.siblingLimit?.(client) ?? Infinity);
 }

@@ -3,7 +3,7 @@
  * the allocations that were waiting to move. They get no further record until the ranks change. It does no I/O.
  */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import { type AllocationMove, type DryRunRecord, isRebalancing } from "../ledger.js";
+import type { AllocationMove, DryRunRecord } from "../ledger.js";
 import { actionOf } from "../moves/move-step.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
@@ -16,7 +16,7 @@ const MAX_WAITING = 1_000;
 
 /** A poor rank and an uneven group are new reasons to move, so they have their own keys and get a new record. */
 function keyOf({ allocation, rank, goal }: Candidate): string {
-  if (isRebalancing(goal)) return `${allocation.id}/uneven`;
+  if (goal.urgency === "rebalancing") return `${allocation.id}/uneven`;
   return `${allocation.id}${rank >= RANK.poor ? "/poor" : ""}`;
 }
 

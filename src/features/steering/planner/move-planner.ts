@@ -7,52 +7,31 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
-import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
+import type { ProposedStop } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
 import { MoveLimit } from "../moves/move-limit.js";
-import {
-  type AllocationMove,
-  type DryRunRecord,
-  type FollowAttempt,
-  type Following,
-  isRebalancing,
-  type Rebalancing,
-  seeksBetterRank,
-} from "../ledger.js";
+import type { AllocationMove, Attempt, DryRunRecord, Following } from "../ledger.js";
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
-import { lastAttempt, newAttempt, reasonNotToRepeat, reviewAttempt } from "./attempts.js";
+import { reviewAttempt, withAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
+import { reviewRecord, withRecord } from "./dry-run.js";
+import { isRebalancing } from "./goals.js";
+import { JobClients } from "./jobs/job-clients.js";
 import {
-  movableAllocations,
   isSingle,
   minHealthyOthers,
+  movableAllocations,
   NO_POLICY,
   type RankedAllocation,
 } from "./jobs/movable-groups.js";
-import { countReachable, mayHaveBetterClient, type Reach, reachableClients } from "./reach.js";
-import { reasonNotToRecord, reviewRecord, withRecord } from "./dry-run.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
-import { JobClients } from "./jobs/job-clients.js";
-import { reasonToRest, reviewRebalancing, withMove } from "./rebalance/misses.js";
+import { mayHaveBetterClient, type Reach } from "./reach.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { Room } from "./room.js";
-import {
-  hasTurn,
-  type PastMoves,
-  provenAt,
-  reasonToAwaitClients,
-  reasonToAwaitFarSide,
-  reasonToAwaitHeldClients,
-  reasonToAwaitRanks,
-  reasonToAwaitReplacements,
-  reasonToAwaitRest,
-  reasonToWait,
-  usualWaitMs,
-  waitMs,
-} from "./timing-rules.js";
+import { hasTurn, judgeMove, type PastMoves, type Proposal } from "./stay-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface MovePlannerDeps
@@ -73,7 +52,7 @@ export interface MovePlannerDeps
   logger: Pick<Logger, "warn">;
 }
 
-/** Holds what one search knows about the cluster. The search updates `attempts`, `rebalancing` and `dryRuns`. */
+/** Holds what one search knows about the cluster. The search updates `attempts` and `dryRuns`. */
 interface Search {
   datacenter: string;
   clients: readonly RankedClient[];
@@ -81,27 +60,16 @@ interface Search {
   /** The clients that are not avoided. */
   usable: readonly RankedClient[];
   moves: PastMoves;
-  attempts: readonly FollowAttempt[];
-  rebalancing: readonly Rebalancing[];
+  attempts: readonly Attempt[];
   dryRuns: readonly DryRunRecord[];
   signal: AbortSignal;
 }
 
 /** Holds what one check has read about a job. */
-interface JobCheck extends ObservedJob {
-  attempts: readonly FollowAttempt[];
-  guard: StopGuard;
-  /** Allocations of one group with the same targets share the reason why there is too little room. */
-  plans: Map<string, StayReason | undefined>;
-}
-
-interface AllowedStop extends SafeStop {
-  targets: string[];
-}
+type JobCheck = Pick<Proposal, "observed" | "guard" | "plans">;
 
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
-const MAX_REBALANCED_GROUPS = 300;
 const MAX_STAYS = 200;
 
 export class MovePlanner implements MoveSearch {
@@ -176,8 +144,7 @@ export class MovePlanner implements MoveSearch {
       avoided,
       usable: clients.filter(({ id }) => !avoided.has(id)),
       moves,
-      attempts: (stored?.attempts ?? []).filter(isListed),
-      rebalancing: (stored?.rebalancing ?? []).filter(isListed),
+      attempts: (stored?.groupAttempts ?? []).filter(isListed),
       dryRuns: (stored?.dryRuns ?? []).map((one) => (isListed(one) ? one : { ...one, waiting: [] })),
       signal,
     };
@@ -195,7 +162,7 @@ export class MovePlanner implements MoveSearch {
     return stored === undefined && following.stays.length === 0 ? {} : { following };
   }
 
-  #followingAfter({ attempts, rebalancing, dryRuns }: Search): Following {
+  #followingAfter({ attempts, dryRuns }: Search): Following {
     const nowMs = this.deps.clock.nowMs();
     // Well-placed allocations stay for ever, so they go last, and cannot push other reasons out of the limited list.
     const weightOf = ({ goal, reason }: Stay) => (isWellPlaced(reason) ? 2 : Number(isRebalancing(goal)));
@@ -209,12 +176,10 @@ export class MovePlanner implements MoveSearch {
         code: reason.code,
         reason: stayText(reason, nowMs),
       }));
-    const byMisses = rebalancing.toSorted((a, b) => a.missesAtMs.length - b.missesAtMs.length);
     return {
-      attempts: attempts.slice(-MAX_ATTEMPTS),
+      groupAttempts: attempts.toSorted((a, b) => a.misses - b.misses).slice(-MAX_ATTEMPTS),
       stays,
       ...(dryRuns.length > 0 && { dryRuns: [...dryRuns] }),
-      ...(rebalancing.length > 0 && { rebalancing: byMisses.slice(-MAX_REBALANCED_GROUPS) }),
     };
   }
 
@@ -233,35 +198,36 @@ export class MovePlanner implements MoveSearch {
 
   async #nextMoveInJob(name: JobName, search: Search): Promise<MoveStep | undefined> {
     const check = await this.#readJob(name, search);
+    const { observed } = check;
     const { usable } = search;
     const undecided = this.#waits.of(name).filter(({ candidate }) => {
-      if (!seeksBetterRank(candidate.goal)) return false;
+      if (candidate.goal.wait !== "allocation") return false;
       const rankNow = search.clients.find(({ id }) => id === candidate.client.id)?.ranks.get(candidate.policy);
-      const isLive = check.live.some(({ id }) => id === candidate.allocation.id);
-      return isLive && mayHaveBetterClient(candidate, rankNow, check.job, usable, this.#scopeOf(candidate.policy));
+      const isLive = observed.live.some(({ id }) => id === candidate.allocation.id);
+      return isLive && mayHaveBetterClient(candidate, rankNow, observed.job, usable, this.#scopeOf(candidate.policy));
     });
-    const candidates = await this.#rebalancer.narrow(candidatesOf(check, usable), check);
+    const candidates = await this.#rebalancer.narrow(candidatesOf(observed, usable), observed);
     const waits = this.#waits.update(name, candidates, undecided);
     const waiting = this.#waits.of(name).flatMap(({ candidate }) => (candidate.isDryRun ? candidate : []));
     search.dryRuns = search.dryRuns.map((one) =>
-      jobKey(one) === jobKey(name) ? reviewRecord(one, check, waiting) : one,
+      jobKey(one) === jobKey(name) ? reviewRecord(one, observed, waiting) : one,
     );
     for (const [index, wait] of waits.entries()) {
       const { candidate } = wait;
       const verdict = await this.#judge(wait, check, search);
-      if (verdict.stay === undefined && (await this.#jobs.hasChanged(check.job, search.signal))) return undefined;
+      if (verdict.stay === undefined && (await this.#jobs.hasChanged(observed.job, search.signal))) return undefined;
       wait.reason = verdict.stay ?? { code: "moving" };
       if (verdict.stay !== undefined) continue;
-      const move = this.#moveOf(candidate, verdict, check);
+      const move = this.#moveOf(candidate, verdict, observed.job);
       if (candidate.isDryRun) {
         const ofGroup = waiting.filter(({ allocation }) => allocation.group === move.group);
-        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, check.targetOf(candidate.policy)?.id);
+        search.dryRuns = withRecord(search.dryRuns, move, ofGroup, observed.targetOf(candidate.policy)?.id);
         wait.reason = { code: "dry-run", atMs: move.atMs };
         continue;
       }
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
-      this.#recordAttempt(candidate, verdict, check, search);
+      search.attempts = withAttempt({ candidate, observed, targets: verdict.targets, attempts: search.attempts });
       return { move, stop: verdict };
     }
     return undefined;
@@ -292,134 +258,50 @@ export class MovePlanner implements MoveSearch {
     };
     const isOwn = (record: JobName) => jobKey(record) === jobKey(name);
     search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, observed) ?? []) : one));
-    search.rebalancing = search.rebalancing.flatMap((one) =>
-      isOwn(one) ? (reviewRebalancing(one, observed) ?? []) : one,
-    );
-    return {
-      ...observed,
-      attempts: search.attempts.filter(isOwn),
-      plans: new Map(),
-      guard: new StopGuard(this.deps, job),
-    };
+    return { observed, plans: new Map(), guard: new StopGuard(this.deps, job) };
   }
 
   /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */
-  async #judge(wait: Wait, check: JobCheck, search: Search): Promise<Verdict<AllowedStop>> {
+  async #judge(wait: Wait, check: JobCheck, search: Search): Promise<Verdict<SafeStop & Pick<Proposal, "targets">>> {
+    const { delays, pause, clock, areWritesBehind } = this.deps;
     const { candidate } = wait;
-    const { choice, goal } = candidate;
-    if (choice.stay !== undefined) return choice;
-    const held = new Set(
-      check.clients.flatMap((client) => (client.held && candidate.policy !== NO_POLICY ? client.id : [])),
-    );
-    const wanted = choice.targets.filter((id) => !held.has(id));
-    const stop = proposedStop(candidate, search.avoided, this.deps.marker);
-    const hold =
-      reasonNotToRecord(candidate, check.job, search.dryRuns) ??
-      (await this.#reasonToHold(candidate, wanted, check, search)) ??
-      (await this.#reasonToWait(wait, wanted, check)) ??
-      reasonToAwaitRanks(candidate, this.deps.areWritesBehind()) ??
-      reasonToAwaitReplacements(candidate, search.moves, this.limit.value, check.nowMs) ??
-      // This can last for months, and must not cost a plan in each check.
-      (await check.guard.reasonInRestarts(stop, search.signal));
-    if (hold !== undefined) return { stay: hold };
-    const targets = wanted.filter((id) => goal !== "far" || this.#isProven(id, candidate.policy));
-    const noRoom = await this.#reasonForNoRoom(candidate, targets, check, search);
-    if (noRoom !== undefined) {
-      // A far client that has not proven itself yet might have room.
-      const unproven = wanted.filter((id) => !targets.includes(id));
-      return { stay: (unproven.length > 0 ? await this.#reasonToWait(wait, unproven, check) : undefined) ?? noRoom };
-    }
-    const safe = await check.guard.judge(stop, search.signal);
-    if (safe.stay !== undefined) return safe;
-    const drain = isRebalancing(goal)
-      ? await this.#rebalancer.reasonInNewDrain(candidate, check, search.datacenter, search.signal)
-      : undefined;
-    return drain === undefined ? { targets, ...safe } : { stay: drain };
+    if (candidate.choice.stay !== undefined) return candidate.choice;
+    const held = new Set(search.clients.flatMap((one) => (one.held && candidate.policy !== NO_POLICY ? one.id : [])));
+    const targets = candidate.choice.targets.filter((id) => !held.has(id));
+    const verdict = await judgeMove({
+      wait,
+      candidate,
+      targets,
+      stop: proposedStop(candidate, search.avoided, this.deps.marker),
+      limit: this.limit.value,
+      isPaused: pause.isPaused,
+      areWritesBehind: areWritesBehind(),
+      waits: this.#waits,
+      health: this.#health,
+      rebalancer: this.#rebalancer,
+      room: this.#room,
+      delays,
+      monoMs: clock.monoMs(),
+      ...check,
+      ...search,
+    });
+    return verdict.stay === undefined ? { targets, ...verdict } : verdict;
   }
 
-  /** Returns a reason to stay that applies regardless of how long the allocation has waited. */
-  async #reasonToHold(
-    candidate: Candidate,
-    targets: readonly string[],
-    check: JobCheck,
-    search: Search,
-  ): Promise<StayReason | undefined> {
-    const { delays, pause } = this.deps;
-    const { job, all, live, clients, avoided, guard } = check;
-    if (pause.isPaused) return { code: "paused" };
-    const stay = reasonToStay(proposedStop(candidate, avoided, this.deps.marker), job, live);
-    if (stay?.code === "old-version")
-      return (await guard.reasonInUpdate(candidate.allocation.group, all, search.signal)) ?? stay;
-    const reachable = reachableClients(candidate, job, clients);
-    return (
-      stay ??
-      (targets.length === 0 ? { code: "clients-held" } : reasonToAwaitHeldClients(candidate, reachable)) ??
-      (isRebalancing(candidate.goal)
-        ? reasonToRest(rebalancingOf(candidate, check, search), check.nowMs)
-        : reasonNotToRepeat(candidate, targets, check, usualWaitMs(candidate, delays))) ??
-      reasonToAwaitRest(candidate, check.targetOf(candidate.policy), delays) ??
-      reasonToAwaitClients(candidate, reachable, avoided)
-    );
-  }
-
-  async #reasonToWait(wait: Wait, targets: readonly string[], check: JobCheck): Promise<StayReason | undefined> {
-    const { delays, clock } = this.deps;
-    const { group, policy, goal } = wait.candidate;
-    if (isRebalancing(goal)) return this.#rebalancer.reasonToWait(wait.candidate, targets, check);
-    if (seeksBetterRank(goal))
-      return reasonToWait(wait, waitMs(wait.candidate, check.targetOf(policy), delays), clock.monoMs());
-    const waits = this.#waits
-      .of(check.job)
-      .filter(({ candidate }) => candidate.goal === goal && candidate.group === group);
-    const health = targets.map((id) => this.#health.healthOf(id, policy));
-    return reasonToAwaitFarSide(waits, health, delays, clock.monoMs());
-  }
-
-  #isProven(clientId: string, policy: string): boolean {
-    const { delays, clock } = this.deps;
-    return provenAt(this.#health.healthOf(clientId, policy), delays).sinceMonoMs <= clock.monoMs();
-  }
-
-  async #reasonForNoRoom(
-    candidate: Candidate,
-    targets: readonly string[],
-    { job, plans }: JobCheck,
-    { clients, signal }: Search,
-  ): Promise<StayReason | undefined> {
-    const key = JSON.stringify([candidate.allocation.group, candidate.goal, targets]);
-    if (!plans.has(key)) {
-      const reachable = countReachable(candidate, job, clients, this.#scopeOf(candidate.policy));
-      const ids = new Set(targets);
-      const question = { job, candidate, targets: clients.filter(({ id }) => ids.has(id)), reachable };
-      plans.set(key, await this.#room.reasonToStay(question, signal));
-    }
-    return plans.get(key);
-  }
-
-  #recordAttempt(candidate: Candidate, { targets: [target = ""] }: AllowedStop, check: JobCheck, search: Search): void {
-    if (isRebalancing(candidate.goal)) {
-      const record = rebalancingOf(candidate, check, search);
-      search.rebalancing = [...search.rebalancing.filter((one) => one !== record), withMove(candidate, check, record)];
-      return;
-    }
-    const last = lastAttempt(candidate, check.attempts);
-    search.attempts = [...search.attempts.filter((one) => one !== last), newAttempt(candidate, target, check, last)];
-  }
-
-  #moveOf(candidate: Candidate, { served }: AllowedStop, check: JobCheck): AllocationMove {
+  #moveOf(candidate: Candidate, { served }: SafeStop, { namespace, jobId }: JobName): AllocationMove {
     const { allocation, client, goal } = candidate;
     return {
       kind: "rank",
       node: client.node ?? client.id,
-      namespace: check.job.namespace,
-      jobId: check.job.jobId,
+      namespace,
+      jobId,
       group: allocation.group,
       allocationId: allocation.id,
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       ...(served && { served }),
-      goal,
-      rankReason: reasonToMove(candidate),
+      goal: goal.name,
+      rankReason: goal.why(candidate),
       ...(isSingle(candidate) && { isSingle: true }),
       ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),
     };
@@ -435,18 +317,6 @@ export class MovePlanner implements MoveSearch {
       );
     for (const one of waiting) one.reason = reason;
   }
-}
-
-function rebalancingOf({ allocation }: Candidate, { job }: JobCheck, search: Search): Rebalancing | undefined {
-  return search.rebalancing.find((one) => jobKey(one) === jobKey(job) && one.group === allocation.group);
-}
-
-function reasonToMove({ goal, policy, rank }: Candidate): string {
-  if (goal === "spread") return "Its group was not spread out as the job's spread blocks ask.";
-  if (goal === "crowding") return "Its client ran at least half of the group, while an equally good one ran none.";
-  return goal === "far"
-    ? `Too many of its group's allocations ran in the same zone as the target of policy ${policy}.`
-    : `Its node had rank ${rank} by policy ${policy}.`;
 }
 
 function proposedStop(

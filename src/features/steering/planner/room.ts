@@ -6,7 +6,6 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
-import { type Goal, isRebalancing } from "../ledger.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 import type { RankedClient } from "../ranks/rank.js";
@@ -37,11 +36,6 @@ export function betterNodesNeeded(reachable: number): number {
   return Math.ceil(Math.log(1 - MIN_HIT_PROBABILITY) / Math.log(1 - NOMAD_SAMPLE_SIZE / reachable));
 }
 
-function noRoomCode(goal: Goal) {
-  if (isRebalancing(goal)) return "no-room-to-rebalance";
-  return goal === "far" ? "no-room-on-far-nodes" : "no-room-on-better-nodes";
-}
-
 export class Room {
   readonly #samplingByGroup = new Map<string, { isSampled: boolean; atMonoMs: number }>();
 
@@ -59,7 +53,7 @@ export class Room {
     const obstacles = await plan(1);
     if (obstacles.length > 0)
       return {
-        code: noRoomCode(candidate.goal),
+        code: candidate.goal.noRoom,
         nodes: targets.map(nameOf).sort(),
         needs: candidate.group.needs,
         obstacles,

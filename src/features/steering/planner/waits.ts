@@ -9,7 +9,6 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { groupBy } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
-import { seeksBetterRank } from "../ledger.js";
 import { retainJobs } from "../moves/job-turns.js";
 import type { Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
@@ -51,7 +50,8 @@ export interface Wait extends Since {
 const MAX_PAUSE_MS = 900_000;
 
 /** The goals that lead to a better rank share one wait, so that it continues if the allocation's node turns bad. */
-const keyOf = ({ allocation, goal }: Candidate) => `${allocation.id}/${seeksBetterRank(goal) ? "rank" : goal}`;
+const keyOf = ({ allocation, goal }: Candidate) =>
+  `${allocation.id}/${goal.wait === "allocation" ? goal.wait : goal.name}`;
 
 export class Waits {
   readonly #byJob = new Map<string, Wait[]>();
@@ -76,7 +76,7 @@ export class Waits {
       namespace: name.namespace,
       jobId: name.jobId,
       allocationId: candidate.allocation.id,
-      goal: candidate.goal,
+      goal: candidate.goal.name,
       policy: candidate.policy,
       isOnFaultyNode: candidate.isOnFaultyNode,
       reason: state.name === "counting" ? reason : { code: state.name },

@@ -65,10 +65,10 @@ export class Loans {
     const ledger = await this.world.ledger();
     // A move counts as a miss for as long as it is open, as it is while its replacement has a warning.
     const open = new Set(ledger?.replacing?.map(({ allocationId }) => allocationId));
-    const attempts = (ledger?.following?.attempts ?? []).filter(({ allocationId }) => !open.has(allocationId));
-    const missed = attempts.find(({ allocationId, streak }) => {
+    const attempts = (ledger?.following?.groupAttempts ?? []).filter(({ allocationId }) => !open.has(allocationId));
+    const missed = attempts.find(({ allocationId, misses }) => {
       const landed = nomad.allocations.find(({ placed }) => placed.id === allocationId)?.next;
-      if (!streak?.misses || landed?.isHealthy !== true) return false;
+      if (misses === 0 || landed?.isHealthy !== true) return false;
       const machine = this.autoscaler.machines[landed.placed.client]!;
       // A later change of the group can undo the gain.
       const group = nomad.groupOf(landed);

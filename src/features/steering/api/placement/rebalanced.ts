@@ -6,7 +6,7 @@ import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import { groupLabel } from "../../explain/group-summary.js";
 import type { LeaderState } from "../../explain/leader-state.js";
 import type { RankedJob } from "../../explain/ranked-job.js";
-import { isRebalancing } from "../../ledger.js";
+import { goalNamed, isRebalancing } from "../../planner/goals.js";
 import { allocationFinder } from "./allocations.js";
 import type { PagePlacement } from "./fields.js";
 
@@ -35,8 +35,10 @@ export function rebalancedGroups(
         .map(([place, { length }]) => `${length} ${place}`);
       const where = places.length === 0 ? "No allocation runs" : (hasZones ? listText : someNames)(places);
       // The zones can look even, because a spread can have any attribute. That is part of the job file, and is not shown.
-      const cause = (move ?? stay)?.goal === "spread" ? " One of its spread blocks is not met." : "";
-      const reason = `${where}.${cause} ${outlook ?? rebalancing.obstacle ?? "No move is planned."}`;
+      const cause = goalNamed((move ?? stay)?.goal)?.note;
+      const reason = [`${where}.`, cause ?? [], outlook ?? rebalancing.obstacle ?? "No move is planned."]
+        .flat()
+        .join(" ");
       return { labels: [groupLabel({ ...job, job: job.jobId }, { group: name })], reason };
     }),
   );

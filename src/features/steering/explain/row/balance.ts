@@ -1,6 +1,6 @@
 /** Judges how a complete group is spread out, by the leader's own measures. It does no I/O. */
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
-import { type Layout, sidesOf } from "../../planner/goals.js";
+import { type Layout, sidesOf } from "../../planner/measures.js";
 import { appliedSpreadsOf, type JobLayout, skewChange } from "../../planner/jobs/own-blocks.js";
 import { findUnevenness, type Unevenness } from "../../planner/rebalance/unevenness.js";
 import { hasSideSpread, surplusSide } from "../../planner/jobs/rendered-blocks.js";
@@ -9,7 +9,7 @@ import type { Balance } from "./row.js";
 
 export interface BalanceInputs {
   job: MovableJob;
-  layout: Layout;
+  layout: Layout<RankedClient>;
   /** The live allocations of all of the job's groups. */
   live: JobLayout["live"];
   /** The clients that take work and that the group may use. */

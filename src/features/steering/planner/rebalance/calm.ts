@@ -1,5 +1,4 @@
 /** Says whether the cluster is calm enough to rebalance a group. No uneven group is worth a risk. It does no I/O. */
-import { isRebalancing } from "../../ledger.js";
 import { classOf, type StayReason } from "../../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../../ranks/rank.js";
 import type { Candidate, ObservedJob } from "../candidates.js";
@@ -7,8 +6,8 @@ import type { ClientHealth } from "../client-health.js";
 import { nameOf, rankOf } from "../jobs/movable-groups.js";
 import { clientsOfJob } from "../reach.js";
 import { isGuarded } from "../jobs/rendered-blocks.js";
-import { type MoveDelays, provenAt } from "../timing-rules.js";
-import type { Since, Wait } from "../waits.js";
+import type { MoveDelays } from "../delays.js";
+import type { Wait } from "../waits.js";
 
 export interface Surroundings {
   observed: ObservedJob;
@@ -25,7 +24,7 @@ const AWAITS_TURN = new Set<StayReason["code"]>(["queued", "too-many-replacement
 /** Returns a reason if a more important move of the group is still to come, or one of any job waits for its turn. */
 export function reasonToGiveWay({ group, isDryRun }: Candidate, allWaits: readonly Wait[]): StayReason | undefined {
   const goesFirst = ({ candidate, reason: { code } }: Wait) =>
-    !isRebalancing(candidate.goal) &&
+    candidate.goal.urgency !== "rebalancing" &&
     candidate.choice.stay === undefined &&
     candidate.isDryRun === isDryRun &&
     (candidate.group === group ? classOf(code) === "transient" : AWAITS_TURN.has(code));
@@ -61,25 +60,4 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   if (faulty !== undefined) return { code: "faulty-node", node: nameOf(faulty) };
   const isAffected = ({ id }: RankedClient) => health.hasSharedFaultSince(id, monoMs - delays.usualMs);
   return clients.some(isAffected) ? { code: "network-fault" } : undefined;
-}
-
-/**
- * Returns a reason until the group has been uneven for the usual delay, and all `targets` have proven themselves. One
- * proven target is not enough, because Nomad prefers the emptiest zone, which is often the one that has just returned.
- */
-export function reasonToAwaitTargets(
-  { policy }: Candidate,
-  targets: readonly string[],
-  waits: readonly Since[],
-  { observed, health, delays, monoMs }: Surroundings,
-): StayReason | undefined {
-  const ofGroup = waits.map((wait) => ({ ...provenAt({ ...wait, faults: 0 }, delays), id: undefined }));
-  const ends = [
-    ...ofGroup.sort((a, b) => a.sinceMonoMs - b.sinceMonoMs).slice(0, 1),
-    ...targets.map((id) => ({ ...provenAt(health.healthOf(id, policy), delays), id })),
-  ];
-  const [last] = ends.sort((a, b) => b.sinceMonoMs - a.sinceMonoMs);
-  if (last === undefined || last.sinceMonoMs <= monoMs) return undefined;
-  const client = observed.clients.find(({ id }) => id === last.id);
-  return { code: "waiting-to-rebalance", untilMs: last.sinceMs, node: client && nameOf(client) };
 }

@@ -1,13 +1,12 @@
-/** Applies the rules that hold only for the goals `spread` and `crowding`. Calls reject with NomadError. */
+/** Applies the rules that hold only for rebalancing. Calls reject with NomadError. */
 import type { Clock } from "../../../../runtime/clock.js";
-import { isRebalancing } from "../../ledger.js";
 import type { StayReason } from "../../moves/stay-reason.js";
 import type { RankedClient } from "../../ranks/rank.js";
 import type { Candidate, ObservedJob } from "../candidates.js";
 import type { ClientHealth } from "../client-health.js";
-import type { MoveDelays } from "../timing-rules.js";
+import type { MoveDelays } from "../delays.js";
 import type { Waits } from "../waits.js";
-import { reasonToAwaitCalm, reasonToAwaitTargets, reasonToGiveWay, type Surroundings } from "./calm.js";
+import { reasonToAwaitCalm, reasonToGiveWay, type Surroundings } from "./calm.js";
 import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js";
 
 export interface RebalancerDeps extends ExcludedClientsDeps {
@@ -46,7 +45,7 @@ export class Rebalancer {
   async narrow(candidates: readonly Candidate[], { job }: ObservedJob): Promise<Candidate[]> {
     const narrowed = [];
     for (const candidate of candidates) {
-      if (!isRebalancing(candidate.goal)) narrowed.push(candidate);
+      if (candidate.goal.urgency !== "rebalancing") narrowed.push(candidate);
       else if (candidate.choice.stay === undefined) {
         const excluded = await this.#excluded.of(job, candidate.allocation.group);
         const targets = candidate.choice.targets.filter((id) => !excluded.has(id) && this.health.isSound(id));
@@ -56,27 +55,15 @@ export class Rebalancer {
     return narrowed;
   }
 
-  async reasonToWait(
-    candidate: Candidate,
-    targets: readonly string[],
-    observed: ObservedJob,
-  ): Promise<StayReason | undefined> {
+  async reasonToWait(candidate: Candidate, observed: ObservedJob): Promise<StayReason | undefined> {
+    if (candidate.goal.urgency !== "rebalancing") return undefined;
     const around = await this.#surroundings(candidate, observed);
-    const ofGroup = this.waits
-      .of(observed.job)
-      .filter((wait) => isRebalancing(wait.candidate.goal) && wait.candidate.group === candidate.group);
-    // Nomad does not know which goal a stop serves, so it can choose the target of any of the group's allocations.
-    const others = ofGroup.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : []));
-    const likely = new Set([...targets, ...others]);
-    return (
-      reasonToGiveWay(candidate, this.waits.all()) ??
-      reasonToAwaitCalm(candidate, around) ??
-      reasonToAwaitTargets(candidate, [...likely], ofGroup, around)
-    );
+    return reasonToGiveWay(candidate, this.waits.all()) ?? reasonToAwaitCalm(candidate, around);
   }
 
   /** Reads the clients once more just before a stop, because a drain can have begun since the last round. */
   async reasonInNewDrain(candidate: Candidate, observed: ObservedJob, datacenter: string, signal: AbortSignal) {
+    if (candidate.goal.urgency !== "rebalancing") return undefined;
     const draining = (await this.deps.readClients(datacenter, signal)).filter(({ isDraining }) => isDraining);
     const clients = observed.clients.map((one) => ({ ...one, isDraining: draining.some(({ id }) => id === one.id) }));
     return reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...observed, clients }));

@@ -46,7 +46,7 @@ describe("a dry run", () => {
     expect(await records()).toMatchObject([
       { node, what, reason: reason.replaceAll("twin", "dry").replace(/ The replacement landed.*/, ""), isDryRun: true },
     ]);
-    expect(following?.attempts.map(({ jobId }) => jobId)).toEqual(["twin"]);
+    expect(following?.groupAttempts?.map(({ jobId }) => jobId)).toEqual(["twin"]);
   });
 
   test("records and plans only once, also under a new leader that does not know the target at first", async () => {

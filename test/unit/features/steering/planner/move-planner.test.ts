@@ -74,7 +74,7 @@ describe("MovePlanner", () => {
     expect(model.calls).toEqual(["stop api-2", "stop api-1"]);
     expect(await model.actions()).toEqual(["node-4 followed", "node-3 followed"]);
     await passMinutes(30);
-    expect((await model.ledger()).following).toEqual({ attempts: [], stays: [] });
+    expect((await model.ledger()).following).toEqual({ groupAttempts: [], stays: [] });
   });
 
   test("takes the allocation of the most crowded client first, among those with the same rank", async () => {

@@ -361,13 +361,13 @@ describe("a miss of rebalancing", () => {
   });
 
   test("is forgotten after a day", async () => {
-    const { model, nodesAfterMinutes } = cluster(UNEVEN);
-    const { rulesHash } = (await model.nomad().job({ namespace: "default", jobId: "api" })).groups.get("web")!;
-    const missesAtMs = [0, 1, 2].map(() => model.time.nowMs() - (24 * 60 - 8) * 60_000);
-    const rebalancing = [{ namespace: "default", jobId: "api", group: "web", rulesHash, missesAtMs }];
-    const following = { attempts: [], stays: [], rebalancing };
-    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], following }));
-    expect([await nodesAfterMinutes(7.5), await nodesAfterMinutes(3)]).toEqual(["112344", "123456"]);
+    const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, landsOn: 2 });
+    await nodesAfterMinutes(130);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["rebalancing-given-up"]]);
+    await model.passSeconds(23.9 * 3_600);
+    expect(model.calls).toHaveLength(3);
+    await nodesAfterMinutes(10);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([4, ["rebalancing-missed"]]);
   });
 
   test("includes a replacement that ends its crowding on a worse rank", async () => {

@@ -229,7 +229,7 @@ describe("an outward move", () => {
       "Too many of its group's allocations ran in the same zone as the target of policy near.",
     );
     await nodesAfterMinutes(32);
-    expect([model.calls.length, (await model.ledger()).following?.attempts]).toEqual([2, []]);
+    expect([model.calls.length, (await model.ledger()).following?.groupAttempts]).toEqual([2, []]);
   });
 
   test("does not pass over the most crowded client because its allocations are newer", async () => {

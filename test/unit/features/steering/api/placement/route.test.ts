@@ -25,7 +25,7 @@ const SPREAD = {
   Spreads: [sideSpread("near-db"), guardSpread("near-db", { spread: true })],
 };
 const MOVE = firstMove(API);
-const STAY = { attempts: [], stays: [{ allocationId: allocationId(0, 1), reason: "No better node has room for it." }] };
+const STAY = { stays: [{ allocationId: allocationId(0, 1), reason: "No better node has room for it." }] };
 
 /** Nodes 1 and 2 are in the zone `east`. The database and the other two are in `west`, 36 ms away. */
 function setUp(
@@ -157,7 +157,7 @@ describe("PlacementReader", () => {
       { allocationId: allocationId(0, 0), goal: "crowding", reason: "It waits for node-4." },
       { allocationId: allocationId(3, 0), goal: "spread", reason: "It waits for node-2." },
     ] as const;
-    const { rebalanced, picture } = await setUp({ jobs, ledger: { following: { attempts: [], stays } } }).read();
+    const { rebalanced, picture } = await setUp({ jobs, ledger: { following: { stays } } }).read();
     expect(rebalanced).toEqual([
       { labels: ["api"], reason: "3 in west. It waits for node-4." },
       { labels: ["web"], reason: "2 in east and 2 in west. No move is planned." },

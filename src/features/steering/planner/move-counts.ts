@@ -1,12 +1,13 @@
 /** Counts the moves that have ended, by goal and outcome. It does no I/O. */
 import type { MoveCount } from "../../placement/leader/leader-report.js";
-import { GOALS, type LedgerAction } from "../ledger.js";
+import type { LedgerAction } from "../ledger.js";
+import { GOALS } from "./goals.js";
 
 const EVACUATION = "evacuation";
 const FINAL_OUTCOMES = ["done", "missed", "failed"] satisfies LedgerAction["outcome"][];
 
 /** Every series begins at 0, because Prometheus sees no increase in the first sample of a series. */
-export const NO_MOVES: readonly MoveCount[] = [EVACUATION, ...GOALS].flatMap((goal) =>
+export const NO_MOVES: readonly MoveCount[] = [EVACUATION, ...GOALS.map(({ name }) => name)].flatMap((goal) =>
   FINAL_OUTCOMES.map((outcome) => ({ goal, outcome, count: 0 })),
 );
 
