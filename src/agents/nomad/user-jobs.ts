@@ -1,16 +1,29 @@
 /** Implements the reads that cover users' jobs in all namespaces. Nomad omits those that the token may not read. */
 import * as json from "../../base/json/json-fields.js";
-import { undefinedOnError } from "../agent-error.js";
+import { groupByKey } from "../../base/group-by.js";
 import { forEachConcurrently } from "../../base/for-each-concurrently.js";
-import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, readJob, type SendNomadCall } from "./call.js";
+import {
+  isRefusal,
+  JOB_LIST,
+  type NomadError,
+  jobPath,
+  jobRead,
+  NODE_LIST,
+  type NomadCallOptions,
+  readJob,
+  type SendNomadCall,
+} from "./call.js";
 import { nanosAsMs } from "./decode.js";
-import { type JobName, jobNames } from "./job-name.js";
+import { jobKey, type JobName, jobNameFields, jobNames } from "./job-name.js";
+import { decodeGroupAllocation } from "./steering/allocations.js";
 import { HAS_MOVE_MODE } from "./steering/move-keys.js";
-import { allocationHealthFields, isActiveDeployment } from "./steering/health.js";
+import { allocationHealthFields, decodeDeployingGroups, isActiveDeployment } from "./steering/health.js";
 
 const MAX_CONCURRENT_READS = 4;
 /** A filter without the finished batch jobs, of which Nomad can keep tens of thousands. */
 const NOT_FINISHED = 'Status != "dead" or Type == "service"';
+/** The limits for a list of all running allocations, which take about 800 bytes each. */
+const LONG_LIST = { maxBytes: 256 * 1024 * 1024, timeoutMs: 30_000 };
 
 export type NomadUserJobs = ReturnType<typeof userJobCalls>;
 export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
@@ -19,7 +32,40 @@ export type FailedAllocation = ReturnType<typeof failedAllocation.read>;
 type JobListOptions = NomadCallOptions & { namespace?: string };
 
 export function userJobCalls(send: SendNomadCall) {
+  /** Passes each job that can still run to `onJob`, at the cost of one request, or Nomad's refusal of it to `onRefused`. */
+  const forEachJob = async (
+    { namespace = "*", ...options }: JobListOptions,
+    onJob: (name: JobName, job: json.JsonObject) => void,
+    onRefused?: (name: JobName, error: NomadError) => void,
+  ): Promise<void> => {
+    const decode = (value: unknown) => jobNames(value, canRunAgain);
+    const names = await send({ ...JOB_LIST, query: { namespace, filter: NOT_FINISHED } }, decode, options);
+    await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
+      try {
+        await readJob(send, name, (job) => onJob(name, json.anyObject.read(job)), options);
+      } catch (error) {
+        if (!isRefusal(error)) throw error;
+        if (error.code === "not-found") return;
+        if (onRefused === undefined) throw error;
+        onRefused(name, error);
+      }
+    });
+  };
   return {
+    forEachJob,
+    /** Returns the running and pending allocations by jobKey(), without the states of their tasks. */
+    runningAllocations: async (namespace: string) => {
+      const filter = 'DesiredStatus == "run" and (ClientStatus == "running" or ClientStatus == "pending")';
+      const call = jobRead("allocations", "/v1/allocations", { namespace, task_states: "false", filter });
+      const all = await send({ ...call, maxBytes: LONG_LIST.maxBytes }, listOfJobs(decodeGroupAllocation), LONG_LIST);
+      return groupByKey(all, ({ key }) => key);
+    },
+    /** Returns the groups of each active deployment by jobKey(). */
+    activeDeployments: async (namespace: string) => {
+      const filter = 'Status != "successful" and Status != "failed" and Status != "cancelled"';
+      const call = jobRead("deployments", "/v1/deployments", { namespace, filter });
+      return new Map((await send(call, listOfJobs(decodeDeployingGroups))).map((one) => [one.key, one]));
+    },
     /** Lists the failed allocations of service jobs that Nomad has not collected yet. */
     failedAllocations: (options: NomadCallOptions) => {
       const query = {
@@ -36,15 +82,11 @@ export function userJobCalls(send: SendNomadCall) {
     /** Lists the jobs that name a node attribute such as `${meta.zone}` anywhere. It passes every job to `onJob`. */
     jobsNaming: async (
       attribute: string,
-      { namespace = "*", ...options }: JobListOptions,
+      options: JobListOptions,
       onJob?: (name: JobName, job: json.JsonObject) => void,
     ): Promise<JobName[]> => {
       const found: JobName[] = [];
-      const decode = (value: unknown) => jobNames(value, canRunAgain);
-      const names = await send({ ...JOB_LIST, query: { namespace, filter: NOT_FINISHED } }, decode, options);
-      await forEachConcurrently(names, MAX_CONCURRENT_READS, async (name) => {
-        const job = await undefinedOnError("not-found", readJob(send, name, json.anyObject.read, options));
-        if (job === undefined) return;
+      await forEachJob(options, (name, job) => {
         if (JSON.stringify(job).includes(attribute)) found.push(name);
         onJob?.(name, job);
       });
@@ -71,6 +113,14 @@ export function userJobCalls(send: SendNomadCall) {
         options,
       ),
   };
+}
+
+const owningJob = json.object({ ...jobNameFields, jobId: json.at("JobID", json.text) });
+
+/** Returns a decoder for a list whose entries belong to different jobs. It adds the job's key to each. */
+function listOfJobs<T>(decodeEntry: (entry: unknown) => T) {
+  return (value: unknown) =>
+    json.anyArray.read(value).map((entry) => ({ key: jobKey(owningJob.read(entry)), ...decodeEntry(entry) }));
 }
 
 /** Nomad also calls a service dead that is scaled to zero. */

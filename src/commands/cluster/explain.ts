@@ -7,24 +7,34 @@ import { readNodes } from "../../cli/sources/source.js";
 import { explanationText, decisionDocument, decisionDetailsText } from "../../cli/placement/decisions/decision-view.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { UsageError } from "../../cli/command/failure.js";
-import { withNeededAccess } from "../../cli/placement/jobs/explain-access.js";
+import { onlyNomadNote, withNeededAccess } from "../../cli/placement/jobs/explain-access.js";
 import { type ExplainContext, explainJobs } from "../../cli/placement/jobs/explain-jobs.js";
 import { findRankedJob, listRankedJobs } from "../../cli/placement/jobs/ranked-job.js";
 import { stdoutTableOptions } from "../../cli/terminal/columns.js";
-import { printWarning } from "../../cli/terminal/wrap.js";
+import { printable } from "../../cli/terminal/printable.js";
+import { printNote, printWarning } from "../../cli/terminal/wrap.js";
 import { jobDocument, jobExplanationText } from "../../cli/placement/jobs/job-explanation.js";
 import { jobOverviewText } from "../../cli/placement/jobs/job-overview.js";
-import type { RankedJob } from "../../features/steering/explain/ranked-job.js";
+import { clusterFactsOf } from "../../features/steering/explain/job-reader.js";
+
+interface JobQuery {
+  name: string | undefined;
+  namespace: string | undefined;
+  /** Why the name is not that of a decision or a workload. */
+  notPlaced?: string | undefined;
+  /** Why only Nomad is read. */
+  note?: string;
+}
 
 export default class ClusterExplain extends PlainCommand {
-  static override summary = "Explain why a job or a workload runs on its nodes.";
+  static override summary = "Show how well all jobs are placed, or explain one.";
   static override description =
-    "For a Nomad job with the blocks of `policy render`, the output shows each allocation's node and rank. " +
-    "The output also names the better nodes that the job may use, and says if the blocks are outdated. " +
-    "For any service job, it says what is uneven, and whether IBRL will rebalance it. " +
-    "On a workstation, the command reads the job from NOMAD_ADDR.\n\n" +
-    "Without an argument, the command reads all jobs from NOMAD_ADDR, and lists those that have the blocks or `ibrl_rebalance`. " +
-    "That list also warns of other jobs that a move would restart.\n\n" +
+    "Without an argument, the command shows a table of all service jobs at NOMAD_ADDR, and of other jobs that use a policy. " +
+    "Each row says where a group runs, whether that is even, and what IBRL does about it. " +
+    "The rows that need a person come first, and the remedies follow the table. " +
+    "If IBRL is not installed, the command needs only Nomad.\n\n" +
+    "For one job, the output adds each allocation's node, zone and rank, the better nodes that the job may use, " +
+    "and warnings about the job file.\n\n" +
     "For a spawned workload, the output shows why the other nodes were not chosen. " +
     "The command verifies the decision's signature, and recomputes the decision from the inputs that are " +
     "stored with it. `policy replay` accepts the output of --json.\n\n" +
@@ -51,36 +61,56 @@ export default class ClusterExplain extends PlainCommand {
 
   async run() {
     const { args, flags } = await this.parse(ClusterExplain);
-    return withPlacementSource(flags, async (source) => {
-      const nodes = await readNodes(source);
-      const context = { source, nodes, sourceArguments: sourceArgumentsOf(flags, this.argv) };
-      if (args.decision === undefined) {
-        const overview = await this.#explainJobs(await listRankedJobs(source, flags.namespace), context);
-        this.log(jobOverviewText(overview.jobs, stdoutTableOptions()));
-        return { schemaVersion: 1, ...overview, jobs: overview.jobs.map(jobDocument) };
-      }
-      let notPlaced = `Cannot explain ${JSON.stringify(args.decision)}`;
-      try {
-        if (flags.namespace === undefined)
-          return await this.#explainDecision(args.decision, source, nodes, flags.verbose);
-      } catch (error) {
-        if (!(error instanceof NotPlacedError)) throw error;
-        notPlaced = error.message;
-      }
-      const job = await findRankedJob(args.decision, flags.namespace, source);
-      if (typeof job === "string") throw new UsageError(`${notPlaced}.\n${job}`);
-      const { jobs, warnings } = await this.#explainJobs([job], context);
-      for (const explanation of jobs) this.log(jobExplanationText(explanation, stdoutTableOptions()));
-      return { schemaVersion: 1, ...jobs.map(jobDocument)[0], warnings };
-    }).catch((error: unknown) => {
-      throw withNeededAccess(error, ClusterExplain);
-    });
+    const { decision: name } = args;
+    const { namespace } = flags;
+    let hasReadCluster = false;
+    try {
+      return await withPlacementSource(flags, async (source) => {
+        const nodes = await readNodes(source);
+        hasReadCluster = true;
+        let notPlaced: string | undefined;
+        try {
+          if (name !== undefined && namespace === undefined)
+            return await this.#explainDecision(name, source, nodes, flags.verbose);
+        } catch (error) {
+          if (!(error instanceof NotPlacedError)) throw error;
+          notPlaced = error.message;
+        }
+        const documents = await source.stored.eligibility();
+        const context = { source, nodes, documents, sourceArguments: sourceArgumentsOf(flags, this.argv) };
+        return this.#explainJobs({ name, namespace, notPlaced }, context);
+      });
+    } catch (error) {
+      const isSourceNamed = sourceArgumentsOf(flags, this.argv).length > 0;
+      const note = hasReadCluster || isSourceNamed ? undefined : onlyNomadNote(error, ClusterExplain);
+      const failure = withNeededAccess(error, ClusterExplain);
+      if (note === undefined) throw failure;
+      const context = { source: undefined, nodes: [], documents: [], sourceArguments: [] };
+      return this.#explainJobs({ name, namespace, note }, context).catch((nomadError: unknown) => {
+        // Without that variable, Nomad's default address was only a guess.
+        throw process.env["NOMAD_ADDR"] ? nomadError : failure;
+      });
+    }
   }
 
-  async #explainJobs(jobs: readonly RankedJob[], context: ExplainContext) {
-    const explained = await explainJobs(jobs, context);
-    for (const warning of explained.warnings) printWarning(warning);
-    return explained;
+  /** Explains the named job, or else all jobs. */
+  async #explainJobs({ name, namespace, notPlaced, note }: JobQuery, context: ExplainContext) {
+    const from = { endpoint: context.source?.endpoint, facts: clusterFactsOf(context.nodes, context.documents) };
+    const job = name === undefined ? undefined : await findRankedJob(name, namespace, from);
+    if (typeof job === "string")
+      throw new UsageError(
+        [`${notPlaced ?? `Cannot explain ${JSON.stringify(name)}`}.`, job, note ?? []].flat().join("\n"),
+      );
+    const read = job ? { jobs: [job], warnings: [] } : await listRankedJobs(from, namespace);
+    const { jobs, warnings: ofCluster } = await explainJobs(read.jobs, context);
+    const warnings = [...read.warnings, ...ofCluster];
+    for (const warning of warnings) printWarning(warning);
+    if (note !== undefined) printNote(note.split("\n").map(printable).join("\n"));
+    const options = stdoutTableOptions();
+    const [named] = job ? jobs : [];
+    this.log(named ? jobExplanationText(named, options) : jobOverviewText(jobs, options));
+    const document = named ? jobDocument(named) : { jobs: jobs.map(jobDocument) };
+    return { schemaVersion: 1, ...document, warnings: warnings.concat(note ?? []) };
   }
 
   #explainDecision(id: string, source: PlacementSource, nodes: readonly NodeView[], isVerbose: boolean) {

@@ -18,7 +18,7 @@ import { storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
 import { placementRoute } from "./api/placement/route.js";
 import { rankingRoutes, type ReadAvailability } from "./api/ranking-routes.js";
-import { readClientRanks } from "./explain/job-reader.js";
+import { clusterFactsOf, readClientRanks } from "./explain/job-reader.js";
 import { SharedJobReader } from "./explain/shared-job-reader.js";
 import { DependentJobs } from "./moves/dependent-jobs.js";
 import { Marker } from "./moves/marks/marker.js";
@@ -132,7 +132,8 @@ export function createSteering(core: Core, placement: Placement, availability: R
     ranks: (signal) => ranks.run(signal),
     ...noticeLoops(core, placement, { ranks, planner, rounds, guard, health, leads }),
   };
-  const jobReader = new SharedJobReader({ ...nomad, health, dependents, clock });
+  const facts = async () => clusterFactsOf(await nodes(), await placement.stored.eligibility());
+  const jobReader = new SharedJobReader({ ...nomad, health, dependents, facts, clock });
   return {
     loops: settings.placer ? loops : {},
     calls: [{ routes: pageRoutes(core, placement, availability) }],

@@ -5,6 +5,7 @@ import { noneIfUnreadable, readTargets } from "../../../features/placement/targe
 import { problemsOf, selectorsOf, servicesOf, type Target } from "../../../features/placement/targets/target.js";
 import { serviceAccessAdvice } from "../../../features/steering/explain/group-notes.js";
 import { explainJob, type JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import type { StoredDocument } from "../../../features/placement/stored-records.js";
 import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
@@ -18,21 +19,35 @@ import { openClusterPolicy } from "../decisions/live-decision.js";
 import type { PlacementSource } from "../../sources/placement-source.js";
 
 export interface ExplainContext {
-  source: PlacementSource;
+  /** Undefined if the command reads only Nomad. */
+  source: PlacementSource | undefined;
   /** The nodes are verified. */
   nodes: readonly NodeView[];
+  /** The result of `StoredRecords.eligibility()`. */
+  documents: readonly StoredDocument[];
   sourceArguments: readonly string[];
 }
 
 /** Rejects with ApiError or ConsulError. */
 export async function explainJobs(
   jobs: readonly RankedJob[],
-  { source, nodes, sourceArguments }: ExplainContext,
+  { source, nodes, documents, sourceArguments }: ExplainContext,
 ): Promise<{ jobs: JobExplanation[]; warnings: string[] }> {
   const rankings = new Map(jobs.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
   const policies = [...rankings.keys()];
   const nowMs = Date.now();
-  const { statusOf, inputs: fromLeader } = leaderStateOf(await source.stored.eligibility(), policies, nowMs);
+  const { statusOf, inputs: fromLeader } = leaderStateOf(documents, policies, nowMs);
+  if (source === undefined) {
+    const unknown = {
+      ...fromLeader,
+      nodes,
+      decisions: new Map(),
+      incomparable: [],
+      warned: new Map(),
+      sourceArguments,
+    };
+    return { jobs: jobs.map((job) => explainJob(job, unknown)), warnings: [] };
+  }
   const { currentPolicies } = fromLeader;
   const { decisions, incomparable, failures, sites } = await applyPolicies(
     rankings,

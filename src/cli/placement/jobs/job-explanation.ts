@@ -9,6 +9,8 @@ import type {
   GroupExplanation,
   JobExplanation,
 } from "../../../features/steering/explain/job-explanation.js";
+import type { GroupRow } from "../../../features/steering/explain/row/row.js";
+import { BALANCE_WORDS, nearnessText, placesText, stateText } from "../../../features/steering/explain/row/words.js";
 import { placeTexts } from "../../../features/placement/targets/place-text.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -65,9 +67,9 @@ function groupParagraphs(
   const { policy } = group;
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) {
-    const state = group.asksToRebalance ? [...group.problems, ...rebalancingLines(group), ...group.pauses] : [];
-    const table = group.asksToRebalance || group.isUneven ? allocationTable(group, options) : [];
-    return [[`${title}: it does not use a placement policy.`, ...state], table, adviceLines(group, [])];
+    const advice = [...adviceLines(group, []), ...detailedNotes(group)];
+    const state = [...group.problems, ...rebalancingLines(group), ...group.pauses];
+    return [[`${title}:`, ...rowLines(group), "Policy    none"], state, allocationTable(group, options), advice];
   }
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();
   const advice = [...adviceLines(group, notes), ...detailedNotes(group)];
@@ -85,6 +87,7 @@ function groupParagraphs(
   const movable = allocations.filter(({ isFarByDesign }) => !isFarByDesign);
   return [
     [`${title}: ${summaryText(group)}.`, ...placeTexts(group.targets), ...notes, followingText(group), ...group.pauses],
+    rowLines(group),
     allocationTable(group, options),
     [
       ...(allocations.some(showsLoan)
@@ -107,15 +110,25 @@ function allocationTable(group: GroupExplanation, options: TableOptions): Paragr
   return group.copies.length === 0 ? [] : layOutTable(COLUMNS, sortedAllocations(group), options, hidden);
 }
 
-/** A note says what is uneven, or what keeps the group from being rebalanced. */
-function rebalancingLines({ movingFrom, rebalances, rebalancingNote, problems }: GroupExplanation): string[] {
+/** Repeats the group's row of the table of all jobs. */
+function rowLines({ places, balance, nearness, state }: GroupRow): string[] {
+  return [
+    places.length > 0 ? `Runs in   ${placesText(places)}` : [],
+    balance ? `Balance   ${BALANCE_WORDS[balance]}` : [],
+    nearness ? `Nearness  ${nearnessText(nearness)}` : [],
+    state ? `IBRL      ${stateText(state, Date.now())}` : [],
+  ].flat();
+}
+
+/** Explains the state of a group without a policy, unless its notes do. */
+function rebalancingLines(group: GroupExplanation): string[] {
+  const { movingFrom, rebalances, rebalancingNote, problems, warnings, state } = group;
   if (movingFrom !== undefined) return [`An allocation is moving off ${movingFrom}.`];
-  const isEven = rebalancingNote === null && problems.length === 0;
-  if (rebalances === DRY_RUN)
-    return [
-      "Dry run: `hypercore cluster faults --since 7d` lists the moves with which IBRL would have rebalanced the group.",
-    ];
-  return isEven ? ["IBRL rebalances the group if it becomes uneven."] : [];
+  const reason = state?.reason?.text ?? "";
+  const isShown = [problems.join(" "), rebalancingNote, ...warnings].some((text) => text?.includes(reason));
+  const dryRun =
+    "Dry run: `hypercore cluster faults --since 7d` lists the moves with which IBRL would have rebalanced the group.";
+  return [isShown ? [] : reason, rebalances === DRY_RUN ? dryRun : []].flat();
 }
 
 /** Allocations that stay for the same reason share a line. */
@@ -126,9 +139,11 @@ function stayLines(allocations: readonly AllocationExplanation[], pauses: readon
   );
 }
 
-/** Returns the notes that would make the list of all jobs too long. */
-function detailedNotes({ gatheringNote, uncheckedServices }: GroupExplanation): string[] {
-  const notes = gatheringNote === null ? [] : [gatheringNote];
+function detailedNotes(group: GroupExplanation): string[] {
+  const { gatheringNote, balanceNote, uncheckedServices } = group;
+  // With ranks, `gatheringNote` knows better whether the other zones are fit for work.
+  const isJudgedByRanks = group.policy !== null && group.balance === "one-zone";
+  const notes = [gatheringNote ?? (isJudgedByRanks ? null : balanceNote) ?? []].flat();
   if (uncheckedServices.length > 0)
     notes.push(
       `These services have a port but no health check, so a move does not wait for them to become healthy: ${listText(uncheckedServices)}.`,
@@ -137,7 +152,7 @@ function detailedNotes({ gatheringNote, uncheckedServices }: GroupExplanation): 
 }
 
 /** Counts missing allocations too, but no canaries. `best` is undefined if the group's nodes cannot be compared. */
-export function countAllocations({ copies, count }: Pick<GroupExplanation, "copies" | "count">) {
+function countAllocations({ copies, count }: GroupExplanation) {
   const counted = copies.filter(({ isCanary }) => !isCanary);
   const isKnown = counted.every(({ isOnBestNode }) => isOnBestNode !== null);
   return {
@@ -157,7 +172,7 @@ function summaryText(group: GroupExplanation): string {
     : `not steered by ${policy}, with ${best} of ${allocations} on the best nodes that it may use`;
 }
 
-export function followingText(group: GroupExplanation): string {
+function followingText(group: GroupExplanation): string {
   if (group.movingFrom !== undefined) return `An allocation is moving off ${group.movingFrom}.`;
   const obstacle = followingObstacleText(group);
   if (group.isDryRun)

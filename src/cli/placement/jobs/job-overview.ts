@@ -1,118 +1,174 @@
-/** Formats what `cluster explain` says about all jobs that have the blocks of `policy render`, or are rebalanced. */
+/** Formats the table of all jobs that `cluster explain` prints, and the remedies below it. */
 import { launcherOf } from "../../../agents/nomad/job-name.js";
-import { DRY_RUN } from "../../../agents/nomad/steering/move-keys.js";
 import { groupBy } from "../../../base/group-by.js";
-import {
-  adviceLines,
-  groupLabel,
-  obstacleLines,
-  outdatedBlocksAdvice,
-  shareReasons,
-} from "../../../features/steering/explain/group-summary.js";
+import { someNames } from "../../../base/text/figure-text.js";
+import { groupLabel, outdatedBlocksAdvice } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import { placesOf, urgencyOf, wouldGainFromMove } from "../../../features/steering/explain/row/row.js";
+import {
+  BALANCE_WORDS,
+  nearnessText,
+  placesText,
+  reasonWords,
+  stateText,
+} from "../../../features/steering/explain/row/words.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
-import { countAllocations, followingText, paragraphsText } from "./job-explanation.js";
+import { paragraphsText } from "./job-explanation.js";
 
-interface ListedGroup {
-  /** A run has the name of the periodic or parameterized job that launched it. */
+interface Row {
+  /** The runs of a periodic or parameterized job share the row of that job. */
   job: JobExplanation;
   group: GroupExplanation;
-  isRun: boolean;
+  /** The job's name, with its namespace and its group where those are needed. */
+  label: string;
 }
 
-interface Row extends ListedGroup {
-  /** The same group in each of the job's runs. */
-  runs: GroupExplanation[];
+/** Remedies with the same heading are printed once. */
+interface Remedy {
+  heading: string;
+  text: string;
 }
+
+const [RED, GREEN, YELLOW] = [31, 32, 33];
 
 const COLUMNS: Columns<Row> = {
-  job: { isLeftAligned: true, shrinkOrder: 1, cell: ({ job }) => job.job },
-  namespace: { isLeftAligned: true, shrinkOrder: 3, cell: ({ job }) => job.namespace },
-  group: { isLeftAligned: true, shrinkOrder: 2, cell: ({ group }) => group.group },
-  policy: { isLeftAligned: true, shrinkOrder: 4, cell: ({ group }) => group.policy ?? undefined },
-  copies: { heading: "ON BEST NODES", isLeftAligned: true, cell: countText },
-  follows: { isLeftAligned: true, cell: followsText },
-  balance: { isLeftAligned: true, cell: balanceText },
+  job: { isLeftAligned: true, shrinkOrder: 4, cell: ({ job, group }) => groupLabel({ ...job, groups: [] }, group) },
+  label: { heading: "JOB", isLeftAligned: true, shrinkOrder: 4 },
+  group: { isLeftAligned: true, dropOrder: 2, cell: ({ group }) => group.group },
+  places: {
+    heading: "RUNS IN",
+    isLeftAligned: true,
+    shrinkOrder: 1,
+    wraps: true,
+    cell: ({ job, group }) => (job.launchesJobs && group.copies.length === 0 ? "no runs" : placesText(group.places)),
+  },
+  balance: {
+    isLeftAligned: true,
+    shrinkOrder: 3,
+    wraps: true,
+    cell: ({ group: { balance } }) => (balance ? BALANCE_WORDS[balance] : undefined),
+    color: (_, { group: { balance, balanceNote } }) => {
+      if (balance === "even") return GREEN;
+      return balanceNote !== null || wouldGainFromMove(balance) ? YELLOW : undefined;
+    },
+  },
+  policy: { isLeftAligned: true, dropOrder: 1, cell: ({ group }) => group.policy ?? undefined },
+  nearness: {
+    isLeftAligned: true,
+    cell: ({ group: { nearness } }) => (nearness?.total ? nearnessText(nearness) : undefined),
+  },
+  ibrl: {
+    isLeftAligned: true,
+    shrinkOrder: 2,
+    wraps: true,
+    cell: ({ group }) => stateCell(group),
+    color: (_, { group }) => (group.state?.code === "blocked" || group.keyWarnings.length > 0 ? RED : undefined),
+  },
 };
 
-const NO_JOBS =
-  "No job contains the affinity or spread blocks from `hypercore policy render`, or sets ibrl_rebalance. " +
-  "With ACLs, Nomad shows only the jobs that NOMAD_TOKEN may read.";
-
-/** Gathering can be a choice, so all such groups share this line. */
-const GATHERED =
-  "Note: All allocations run in one zone or on one client, which is a single point of failure. " +
-  "If that is not intended, run `hypercore cluster explain JOB` for a fix.";
+const NO_JOBS = "Nomad has no service job. With ACLs, it shows only the jobs that NOMAD_TOKEN may read.";
+const SELECT_ADVICE =
+  "To let IBRL even a job out, add its NAMESPACE or NAMESPACE/JOB to --rebalance of `hypercore install`.";
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
-  const listed = jobs.flatMap(listedGroups);
-  const rows = rowsOf(listed);
-  if (rows.length === 0) return NO_JOBS;
-  const hidden = rows.every(({ job }) => job.namespace === "default") ? ["namespace"] : [];
-  if (!rows.some(({ group }) => group.asksToRebalance)) hidden.push("balance");
-  if (rows.every(({ group }) => group.policy === null && !group.hasOptedIn)) hidden.push("policy", "copies", "follows");
-  const labelled = listed.map(({ job, group }) => ({ label: groupLabel(job, group), group }));
-  const remarks = labelled.flatMap(({ label, group }) => remarksOn(group).map((reason) => ({ reason, label })));
-  for (const { label, group } of labelled) if (group.gatheringNote !== null) remarks.push({ reason: GATHERED, label });
-  const lines = [...shareReasons(remarks), ...outdatedBlocksAdvice(labelled)];
-  const isFixable = rows.some(({ group }) => group.cure.length > 0);
+  const all = rowsOf(jobs);
+  if (all.length === 0) return NO_JOBS;
+  const rows = all.filter(isListed).sort((a, b) => urgencyOfRow(a) - urgencyOfRow(b));
+  const singles = all.filter((row) => !isListed(row) && row.group.count !== null).length;
+  const warned = rows.filter(({ group }) => group.warnings.length > group.keyWarnings.length);
   return paragraphsText([
-    layOutTable(COLUMNS, rows, options, hidden),
-    lines.map(({ labels, reason }) => `${labels.join(", ")}: ${reason}`),
-    isFixable
-      ? [
-          "If the ranks do not match the nodes that a job may use, `hypercore cluster explain JOB` prints the commands to fix that.",
-        ]
-      : [],
+    rows.length === 0 ? [] : tableOf(rows, options),
+    [...new Set(rows.flatMap(({ group }) => group.pauses))],
+    ...remedyParagraphs(rows),
+    outdatedBlocksAdvice(rows).map(({ labels, reason }) => `${someNames(labels)}: ${reason}`),
+    [
+      singles === 0 ? [] : `Not listed: ${singles} ${singles === 1 ? "group" : "groups"} with a count of 1 or 0.`,
+      `\`hypercore cluster explain JOB\` has the details${warned.length === 0 ? "" : `, and warnings for ${labelsText(warned)}`}.`,
+    ].flat(),
   ]);
 }
 
-function listedGroups(own: JobExplanation): ListedGroup[] {
-  const job = { ...own, job: launcherOf(own.job) };
-  return job.groups
-    .filter(({ policy, hasOptedIn, asksToRebalance }) => policy !== null || hasOptedIn || asksToRebalance)
-    .map((group) => ({ job, group, isRun: job.job !== own.job }));
-}
-
-function rowsOf(listed: readonly ListedGroup[]): Row[] {
-  const keyOf = ({ job, group }: ListedGroup) => JSON.stringify([job.namespace, job.job, group.group, group.policy]);
-  return groupBy(listed, keyOf).map((same) => ({
-    ...same[0],
-    runs: same.filter(({ isRun }) => isRun).map(({ group }) => group),
+function rowsOf(jobs: readonly JobExplanation[]): Row[] {
+  const all = jobs.flatMap((own) => {
+    const job = { ...own, job: launcherOf(own.job) };
+    return job.groups.map((group) => ({ job, group, label: groupLabel(job, group) }));
+  });
+  const keyOf = ({ job, group }: Row) => JSON.stringify([job.namespace, job.job, group.group, group.policy]);
+  return groupBy(all, keyOf).map(([first, ...runs]) => ({
+    ...first,
+    group: runs.reduce((sum, { group }) => withRun(sum, group), first.group),
   }));
 }
 
-function remarksOn(group: GroupExplanation): string[] {
-  const lines = [...group.pauses, ...obstacleLines(group)];
-  if (group.movingFrom !== undefined || (lines.length === 0 && group.reasonToWait !== null))
-    lines.unshift(followingText(group));
-  return [...lines, ...adviceLines(group, lines)];
+function withRun(sum: GroupExplanation, run: GroupExplanation): GroupExplanation {
+  const [a, b] = [sum.nearness, run.nearness];
+  const count = a?.count === null || b?.count === null ? null : (a?.count ?? 0) + (b?.count ?? 0);
+  const copies = [...sum.copies, ...run.copies];
+  const places = [...sum.places, ...run.places];
+  return {
+    ...sum,
+    copies,
+    places: placesOf(places.flatMap((place) => Array<string>(place.count).fill(place.name))),
+    nearness: a && b && { to: b.to, count, total: a.total + b.total },
+  };
 }
 
-function followsText({ group }: Row): string {
-  if (group.movingFrom !== undefined) return "moving";
-  if (group.isDryRun) return "dry run";
-  if (!group.follows || group.reasonNotSteered !== null) return "no";
-  if (!group.areRanksCurrent || group.reasonToWait !== null) return "not now";
-  return group.staysInDatacenter ? "in its datacenter" : "yes";
+/** A group of one has no balance, so it is listed only if its job file names IBRL. */
+function isListed({ group: { balance, policy, state, keyWarnings } }: Row): boolean {
+  return balance !== null || policy !== null || state?.code === "blocked" || keyWarnings.length > 0;
 }
 
-function balanceText({ group }: Row): string | undefined {
-  if (group.rebalances === null) return undefined;
-  if (group.movingFrom !== undefined) return "moving";
-  if (group.copies.length !== group.count) return "incomplete";
-  return `${group.isUneven ? "uneven" : "even"}${group.rebalances === DRY_RUN ? " (dry run)" : ""}`;
+function urgencyOfRow({ group }: Row): number {
+  return group.keyWarnings.length > 0 ? Math.min(urgencyOf(group), 1) : urgencyOf(group);
 }
 
-function countText({ job, group, runs }: Row): string | undefined {
-  if (group.policy === null) return undefined;
-  if (runs.length === 0) return job.launchesJobs ? "launches jobs" : shareText(group);
-  const share = shareText({ copies: runs.flatMap(({ copies }) => copies), count: null });
-  return `${share} (${runs.length} ${runs.length === 1 ? "run" : "runs"})`;
+function stateCell({ state, keyWarnings }: GroupExplanation): string | undefined {
+  const parts = [state ? stateText(state, Date.now()) : [], keyWarnings.map(({ summary }) => summary)].flat();
+  return parts.join("; ") || undefined;
 }
 
-function shareText(group: Pick<GroupExplanation, "copies" | "count">): string {
-  const { best, far, total } = countAllocations(group);
-  if (total === 0) return "none running";
-  return `${best ?? "?"} of ${total}${far > 0 ? `, ${far} spread out` : ""}`;
+/** If the groups do not fit, a job with several groups has the group in its name. */
+function tableOf(rows: readonly Row[], options: TableOptions) {
+  const hidden = [
+    rows.some(({ group }) => group.policy !== null) ? [] : ["policy", "nearness"],
+    rows.some(({ group }) => stateCell(group)) ? [] : "ibrl",
+  ].flat();
+  const table = layOutTable(COLUMNS, rows, options, [...hidden, "label"]);
+  return table.dropped.includes("group") ? layOutTable(COLUMNS, rows, options, [...hidden, "job", "group"]) : table;
+}
+
+/** The sentences of a remedy can differ in a name or a number, so one group serves as the example. */
+function remedyParagraphs(rows: readonly Row[]): string[][] {
+  const all = rows.flatMap(({ label, group }) => remediesFor(group).map((remedy) => ({ label, ...remedy })));
+  return groupBy(all, ({ heading }) => heading).map((same) => {
+    const [{ heading, label, text }] = same;
+    const example = same.every((one) => one.text === text) ? "" : `For example, ${label}: `;
+    return [`${heading}: ${labelsText(same)}`, `  ${example}${text}`];
+  });
+}
+
+function remediesFor(group: GroupExplanation): Remedy[] {
+  const { state, balance, balanceNote, reasonNotSteered, deploymentWait } = group;
+  const remedies = group.keyWarnings.map(({ summary, text }) => ({ heading: summary, text }));
+  const add = (heading: string, text: string | null | undefined) => text && remedies.push({ heading, text });
+  const { code = "", text } = state?.reason ?? {};
+  const isUneven = wouldGainFromMove(balance);
+  if (state?.code === "blocked" ? code !== "ranks-mismatch" : code === "unhealthy") add(reasonWords(code), text);
+  if (state?.code === "not-selected" && text && isUneven) add(`not selected, ${reasonWords(code)}`, text);
+  if ((state === null || (state.code === "not-selected" && !text)) && isUneven && group.rebalances === null)
+    add("uneven", SELECT_ADVICE);
+  const couldBeNearer = group.copies.some(({ betterNodes, isFarByDesign }) => betterNodes.length > 0 && !isFarByDesign);
+  if (state?.code === "not-selected" && couldBeNearer) add("does not follow the ranks", group.reasonNotToFollow);
+  if (reasonNotSteered !== null)
+    add(
+      reasonWords("ranks-mismatch"),
+      `${reasonNotSteered} \`hypercore cluster explain JOB\` prints the commands to fix that.`,
+    );
+  add("deployment", deploymentWait);
+  if (balance !== null) add(BALANCE_WORDS[balance], balanceNote);
+  return remedies;
+}
+
+function labelsText(rows: readonly { label: string }[]): string {
+  return someNames([...new Set(rows.map(({ label }) => label))]);
 }

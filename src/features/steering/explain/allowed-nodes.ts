@@ -29,7 +29,11 @@ export interface GroupRanking {
   isNear: boolean;
 }
 
-type GroupClients = Pick<GroupRanking, "group" | "clients"> & { job: Pick<RankedJob, "pool" | "datacenters"> };
+interface GroupClients {
+  job: Pick<RankedJob, "pool" | "datacenters">;
+  group: Pick<RankedGroup, "requirements">;
+  clients: readonly ClientRank[];
+}
 
 /** A limit is the job's pool, its datacenters, or a requirement that could be judged. */
 interface Limit {

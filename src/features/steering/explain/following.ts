@@ -13,6 +13,8 @@ export interface FollowingInputs {
   moves?: readonly StoredMove[];
   /** Sentences about the pauses that apply to all jobs. */
   pauses: readonly string[];
+  /** True while no placement leader holds the lock. */
+  isLeaderless?: boolean;
   /** Absent if no leader ranks by the job's policies. */
   namespaces?: readonly NamespacePermission[] | undefined;
 }
@@ -31,8 +33,8 @@ export interface GroupFollowing {
 
 /** `inputs.stays` must have only those of the group. */
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
-  const permission = inputs.namespaces?.find(({ name }) => name === job.namespace);
-  const hasOptedIn = group.hasOptedIn ?? job.hasOptedIn ?? group.reasonNotToFollow === undefined;
+  const permission = permissionIn(job, inputs);
+  const hasOptedIn = group.hasOptedIn ?? group.reasonNotToFollow === undefined;
   const isDryRun = group.isDryRun === true;
   const refusal = permission && (hasOptedIn || group.rebalancing?.mode) ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
@@ -47,9 +49,7 @@ export function followingOf(job: RankedJob, group: RankedGroup, inputs: Followin
       `The placement leader has not tested its permissions in the namespace ${job.namespace} ` +
         "yet. Try again in a minute.",
     );
-  const wait = isUntested
-    ? "the placement leader might not have permission to move it"
-    : reasonToWait(job, group, inputs);
+  const wait = isUntested ? "the placement leader might not have permission to move it" : reasonToWait(group, inputs);
   return { hasOptedIn, follows: !isDryRun, isDryRun, reasonNotToFollow, reasonToWait: wait, warnings };
 }
 
@@ -68,13 +68,17 @@ function severalPoliciesText(policies: readonly string[]): string {
   );
 }
 
-function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {
+export function permissionIn({ namespace }: RankedJob, { namespaces }: FollowingInputs) {
+  return namespaces?.find(({ name }) => name === namespace);
+}
+
+export function refusalText({ name: namespace, refusal: error, permission }: NamespacePermission): string | undefined {
   return error && failedCallText({ namespace, error, permission });
 }
 
-function reasonToWait(job: RankedJob, group: RankedGroup, { stays, pauses }: FollowingInputs) {
+function reasonToWait(group: RankedGroup, { stays, pauses }: FollowingInputs) {
   if (pauses.length > 0) return "moves are paused";
-  if ((group.isDeploying ?? job.isDeploying) || group.canaries !== undefined) return "its deployment must end first";
+  if (group.isDeploying || group.canaries !== undefined) return "its deployment must end first";
   const codes = stays.flatMap(({ code }) => code ?? []);
   const hasStayed = codes.some((code) => classOf(code) !== "transient" && classOf(code) !== "wellPlaced");
   if (hasStayed || group.callerWarning !== undefined) return "some allocations cannot move";

@@ -1,5 +1,4 @@
 /** Says which allocations a spread keeps far from the target, and whether a group is gathered or uneven. It is pure. */
-import { REBALANCE_META_KEY } from "../../../agents/nomad/steering/move-keys.js";
 import type { Decision } from "../../../policy/decide.js";
 import type { Unevenness } from "../planner/rebalance/unevenness.js";
 import { surplusSide } from "../planner/jobs/rendered-blocks.js";
@@ -9,6 +8,7 @@ import type { Sites } from "../sites/site-latencies.js";
 import type { GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, renderCommand } from "./fix.js";
 import { namespaceFlag } from "./group-notes.js";
+import { type Balance, NOT_PLANNED } from "./row/row.js";
 import type { ClientRank, RankedGroup } from "./ranked-job.js";
 
 export interface GatheringContext extends FixContext {
@@ -53,28 +53,42 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
 }
 
 /** Says what is uneven, and what IBRL will do about it. `leadersReason` is why the leader has not moved an allocation yet. */
-export function rebalancingNote(
-  { group }: GroupRanking,
-  leadersReason: string | undefined,
-  { names }: Pick<GatheringContext, "names">,
-): string | undefined {
-  const { mode, hasKey, obstacle, uneven } = group.rebalancing ?? {};
+export function rebalancingNote({ job, group }: GroupRanking, leadersReason: string | undefined): string | undefined {
+  const { mode, isTurnedOff, skipped, obstacle, uneven } = group.rebalancing ?? {};
   const isNamedForFollowing = group.hasOptedIn === true && obstacle === group.reasonNotToFollow;
   const refusal = obstacle && `IBRL does not rebalance the group.${isNamedForFollowing ? "" : ` ${obstacle}`}`;
-  if (uneven === undefined) return (mode && hasKey && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
-  const what = unevenText(uneven, group.copies.length, (id) => names.get(id) ?? `client ${id.slice(0, 8)}`);
-  if (mode !== undefined)
-    return `${what} ${refusal ?? leadersReason ?? "The placement leader has not found a healthy node to move to so far."}`;
-  if (hasKey) return `${what} ${REBALANCE_META_KEY} is turned off for the group.`;
-  return `${what} To let IBRL even the group out, add ${REBALANCE_META_KEY} = "true" to the job's meta.${obstacle ? ` ${obstacle}` : ""}`;
+  if (uneven === undefined) return (mode && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
+  const what = unevenText(uneven, group.copies.length);
+  if (mode !== undefined) return `${what} ${refusal ?? leadersReason ?? NOT_PLANNED.text}`;
+  if (isTurnedOff)
+    return `${what} Rebalancing is turned off for the group, by a key in its meta or by --rebalance-except.`;
+  const advice = `To let IBRL even the group out, add ${job.namespace}/${job.jobId} to --rebalance of \`hypercore install\`.`;
+  return `${what} ${skipped?.text ?? advice}${obstacle ? ` ${obstacle}` : ""}`;
 }
 
-function unevenText({ attribute, from, to }: Unevenness, count: number, nodeOf: (clientId: string) => string): string {
+/** Returns the cause and the remedy, if only a change of the job file or of the clients would even the group out. */
+export function balanceNote({ balance, unmetSpread = "the zones", policies }: RankedGroup): string | undefined {
+  const spread = `The spread over ${unmetSpread}`;
+  const zoneSpread =
+    policies.length === 0
+      ? "add a spread block over the attribute that has your zones, such as ${meta.zone} or ${node.datacenter}"
+      : "use the blocks of `hypercore policy render --spread`";
+  const notes: Partial<Record<Balance, string>> = {
+    "missing-label": `${spread} has no effect on clients that lack this attribute. Correct its name, or set it on each client.`,
+    conflict: `${spread} is not met, and any move toward it would go against another spread. Remove one of the two, or add clients.`,
+    restricted: `${spread} is not met, but the job's affinities, constraints or ranks are against any move toward it.`,
+    "nowhere-to-spread": `${spread} needs clients in another place. Check that these are ready and eligible, and that the job may use them.`,
+    "one-zone": `All allocations run in one zone, which is a single point of failure. If that is not intended, ${zoneSpread}.`,
+  };
+  return balance && notes[balance];
+}
+
+function unevenText({ attribute, from, to }: Unevenness, count: number): string {
   const share = `${from.count} of the group's ${count} allocations`;
-  if (attribute === undefined)
-    return `${nodeOf(from.clientId)} runs ${share}, while ${nodeOf(to.clientId)} is equally good and runs none.`;
-  const [full, empty] = [from, to].map(({ clientId, value }) => (value === clientId ? nodeOf(clientId) : value));
-  return `The group is not spread over ${attribute} as its job asks: ${full} has ${share}, and ${empty} has ${to.count || "none"}.`;
+  const [full, empty] = [from, to].map(({ clientId, value }) => value ?? `client ${clientId.slice(0, 8)}`);
+  return attribute === undefined
+    ? `${full} runs ${share}, while ${empty} is equally good and runs none.`
+    : `The group is not spread over ${attribute} as its job asks: ${full} has ${share}, and ${empty} has ${to.count || "none"}.`;
 }
 
 /** Includes a spread over the sides that differs from the rendered one. */
@@ -146,7 +160,7 @@ function fixByOwnSpread(hasOtherZones: boolean): string {
   const attribute = hasOtherZones
     ? "the attribute that has your zones, such as ${meta.zone} or ${node.datacenter}"
     : "${node.unique.id}";
-  return `To prevent that, run the job with a spread block over ${attribute}, and with ${REBALANCE_META_KEY} = "true" in its meta.`;
+  return `To prevent that, run the job with a spread block over ${attribute}.`;
 }
 
 function stopAdvice({ job, group }: GroupRanking): string {

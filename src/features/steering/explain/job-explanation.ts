@@ -24,6 +24,7 @@ import { allowedClients, alternativesTo, findMismatch, type GroupRanking } from 
 import { type FixContext, fixLines, renderCommand } from "./fix.js";
 import { type FollowingInputs, followingOf, type GroupFollowing, healthyMoveFrom } from "./following.js";
 import {
+  balanceNote,
   balanceOf,
   gatheringNote,
   idleSpreadNote,
@@ -34,6 +35,9 @@ import {
 } from "./gathering.js";
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
+import { rowOf } from "./row/group-row.js";
+import type { GroupRow } from "./row/row.js";
+import type { KeyWarning } from "./warnings/key-warnings.js";
 
 /** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
 export interface JobExplanation {
@@ -43,7 +47,7 @@ export interface JobExplanation {
   groups: GroupExplanation[];
 }
 
-export interface GroupExplanation extends GroupFollowing {
+export interface GroupExplanation extends GroupRow, GroupFollowing {
   group: string;
   policy: string | null;
   /** The policy's targets as the leader has located them. */
@@ -62,7 +66,11 @@ export interface GroupExplanation extends GroupFollowing {
   moveNotes: string[];
   /** Present if the group runs in one zone or on one client, although it may use others. It includes the fix. */
   gatheringNote: string | null;
-  /** The value of ibrl_rebalance that applies to the group, also if it comes from following. Null if it is not rebalanced. */
+  /** The cause of the balance and its remedy, if no move of IBRL would help. */
+  balanceNote: string | null;
+  /** The `meta` keys that have no effect. Their texts are among the `warnings` too. */
+  keyWarnings: readonly KeyWarning[];
+  /** The value of ibrl_rebalance that applies to the group, also if it comes from following or from --rebalance. Null if it is not rebalanced. */
   rebalances: MoveMode | null;
   /** True if the job or the group has opted in with ibrl_rebalance itself. */
   asksToRebalance: boolean;
@@ -98,7 +106,7 @@ export interface AllocationExplanation {
   node: string | null;
   /** Nomad's name for the client. */
   clientName: string | null;
-  /** The zone of the node. Without zones, it is the Nomad datacenter if the group may use several. */
+  /** The zone of the node. Without zones, it is the Nomad datacenter. */
   zone: string | null;
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
@@ -205,16 +213,20 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
   );
   const gathered = gatheringNote(ranking, gathering) ?? null;
   // A gathered group that has not opted in gets one fix.
-  const note = (gathered && !mode ? undefined : rebalancingNote(ranking, evening?.reason, gathering)) ?? null;
+  const note = (gathered && !mode ? undefined : rebalancingNote(ranking, evening?.reason)) ?? null;
   // Another warning has the commands for a group with several policies.
   const isOutdated = blocks === "mixed" && group.policies.length === 1;
+  const steering = {
+    areRanksCurrent: inputs.currentPolicies.includes(policy),
+    reasonNotSteered: fixable?.reason ?? null,
+  };
   return {
     group: group.name,
     policy: policy || null,
+    ...rowOf(ranking, { ...following, ...steering, copies }, all),
     ...following,
     warnings: following.warnings.concat(remoteWarning(ranking, inputs.decisions.get(policy), gathering) ?? []),
-    areRanksCurrent: inputs.currentPolicies.includes(policy),
-    reasonNotSteered: fixable?.reason ?? null,
+    ...steering,
     cure: fixable === undefined ? [] : fixLines(fixable, ranking, spread, inputs),
     deploymentWait: deploymentWait(job, group) ?? null,
     notes: [
@@ -224,6 +236,8 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     ...outlook,
     moveNotes: outlook.moveNotes.concat(idleSpreadNote(ranking, gathering) ?? []),
     gatheringNote: gathered,
+    balanceNote: balanceNote(group) ?? null,
+    keyWarnings: group.keyWarnings ?? [],
     rebalances: mode ?? null,
     asksToRebalance: mode !== undefined && hasKey === true,
     isUneven: uneven !== undefined,
@@ -236,7 +250,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     count: group.count ?? null,
     problems: group.problems,
     targets: inputs.targets?.get(policy) ?? [],
-    pauses: group.reasonNotToFollow === undefined ? inputs.pauses : [],
+    pauses: group.reasonNotToFollow === undefined || mode !== undefined ? inputs.pauses : [],
     copies,
   };
 }
@@ -261,7 +275,7 @@ function rankAmong(
 }
 
 function explainAllocation(
-  { id: allocationId, clientId, datacenter }: RankedGroup["copies"][number],
+  { id: allocationId, clientId, clientName, zone }: RankedGroup["copies"][number],
   comparison: Comparison,
   { warned, stays, failedJobs, sites }: ExplanationInputs,
 ): AllocationExplanation {
@@ -286,8 +300,8 @@ function explainAllocation(
     allocationId,
     clientId,
     node,
-    clientName: own?.name ?? null,
-    zone: sites?.of(node ?? "")?.zone ?? datacenter ?? null,
+    clientName: own?.name ?? clientName ?? null,
+    zone: sites?.of(node ?? "")?.zone ?? zone ?? null,
     fault,
     rank: own?.rank ?? null,
     isBorrowed: own?.isBorrowed === true,

@@ -4,15 +4,20 @@ import { undefinedOnError } from "../../../agents/agent-error.js";
 import { isRefusal, type NomadCallOptions } from "../../../agents/nomad/api.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
-import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/clients.js";
+import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
+import type { DeployingGroups } from "../../../agents/nomad/steering/health.js";
+import { hasMoveMode } from "../../../agents/nomad/steering/move-keys.js";
+import { notSelectedText, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
-import type { JobName } from "../../../agents/nomad/job-name.js";
+import { type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
+import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
+import type { StoredDocument } from "../../placement/stored-records.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
-import { isGood, isRankOrSide, RANK, type RankedClient, rankKey, type Side, sideKey } from "../ranks/rank.js";
+import { isGood, RANK, type RankedClient, rankKey, sideKey } from "../ranks/rank.js";
 import {
   NO_POLICY,
   policiesOf,
@@ -20,7 +25,6 @@ import {
   reasonNotToRebalance,
   rebalanceModeOf,
 } from "../planner/jobs/movable-groups.js";
-import { findUnevenness } from "../planner/rebalance/unevenness.js";
 import { risksOfMoving } from "../moves/allocation-rules.js";
 import type { DependentJobs } from "../moves/dependent-jobs.js";
 import { type JobState, stalledUpdate } from "../moves/stalled-update.js";
@@ -30,6 +34,8 @@ import { hasSideSpread, renderedBlocksOf } from "../planner/jobs/rendered-blocks
 import type { HealthReader } from "../health/health-reader.js";
 import { allowedClients } from "./allowed-nodes.js";
 import { groupHealth } from "./group-health.js";
+import { leaderStateOf } from "./leader-state.js";
+import { clientsByPolicy, type LayoutInputs, layoutOf, needsProperties } from "./row/layout.js";
 import { keyWarnings } from "./warnings/key-warnings.js";
 import { callerWarning, earlyEndWarnings, uncheckedServices } from "./warnings/move-warnings.js";
 import { propertyLimitWarnings } from "./warnings/property-limits.js";
@@ -38,14 +44,29 @@ import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 export interface RankedJobReaderDeps {
   steering: Pick<NomadSteering, "job" | "allocations" | "client" | "clients" | "clientsWithMeta" | "deployingGroups">;
   userJobs: Pick<NomadUserJobs, "clientsOutside" | "unpromotedCanaries">;
-  health: HealthReader;
+  /** Without it, no allocation's health is read. */
+  health?: HealthReader | undefined;
   dependents: Pick<DependentJobs, "obstacles">;
+}
+
+/** What IBRL knows beyond Nomad. */
+export interface ClusterFacts {
+  /** The leader's selection. */
+  selection: Selection;
+  /** True if the leader may take an instance out of Consul's rotation, in place of a shutdown_delay. */
+  mayMark: boolean;
+  /** The sidecars sign their zones, which can come from Consul's metadata. */
+  nodes: readonly NodeView[];
+}
+
+/** `documents` is the result of `StoredRecords.eligibility()`. Throws LedgerError. */
+export function clusterFactsOf(nodes: readonly NodeView[], documents: readonly StoredDocument[]): ClusterFacts {
+  const { selection, mayMark } = leaderStateOf(documents, [], Date.now());
+  return { nodes, selection, mayMark };
 }
 
 export type ClientsById = Map<string, Promise<NomadClient | undefined>>;
 
-const CLIENT_ID = "${node.unique.id}";
-const DATACENTER = "${node.datacenter}";
 const MAX_CONCURRENT_READS = 4;
 
 const poolOf = ({ pool }: MovableJob) => pool || "default";
@@ -53,67 +74,90 @@ const poolOf = ({ pool }: MovableJob) => pool || "default";
 /** The jobs of one reader share its reads of the clients, so use it for only one request. */
 export class RankedJobReader {
   readonly #ranksByPolicy = new Map<string, Promise<ClientRank[]>>();
+  readonly #clientsByPolicy = new Map<string, Promise<Map<string, RankedClient>>>();
   readonly #excludedByFilter = new Map<string, Promise<readonly string[] | undefined>>();
-  #allClients: Promise<ListedClient[]> | undefined;
+  readonly #properties = new Map<string, ReadonlyMap<string, string> | undefined>();
+  #allClients: Promise<ClientRank[]> | undefined;
+  #sidecarsById: Map<string | undefined, NodeView> | undefined;
 
   /** Readers can share `clientsById`, because each client's attributes and metadata cost a request. */
   constructor(
     private readonly deps: RankedJobReaderDeps,
+    private readonly facts: ClusterFacts = clusterFactsOf([], []),
     private readonly clientsById: ClientsById = new Map(),
   ) {}
 
   /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
   async read(name: JobName): Promise<RankedJob | undefined> {
-    const { steering, userJobs, health } = this.deps;
-    const job = await undefinedOnError("not-found", steering.job(name));
-    if (job === undefined) return undefined;
-    const all = await steering.allocations(name);
+    const { steering, health } = this.deps;
+    const read = await undefinedOnError("not-found", steering.job(name));
+    if (read === undefined) return undefined;
+    const job = withSelection({ ...read, ...name }, this.facts.selection);
+    const allocations = await steering.allocations(name);
+    return this.#describe({ job, allocations, deploying: await steering.deployingGroups(name) }, health);
+  }
+
+  /**
+   * Completes a job from a list of all jobs, whose allocations need no task states. Only a job that IBRL may move costs
+   * further requests, for its health. Rejects with NomadError.
+   */
+  async complete(listed: MovableJob, running: readonly GroupAllocation[], deploying: DeployingGroups) {
+    const job = withSelection(listed, this.facts.selection);
+    const health = job.isService && [...job.groups.values()].some(wantsMoves) ? this.deps.health : undefined;
+    const allocations = health ? await this.deps.steering.allocations(job) : running;
+    return this.#describe({ job, allocations, deploying }, health);
+  }
+
+  async #describe({ job, allocations: all, deploying }: JobState, health?: HealthReader): Promise<RankedJob> {
     const live = all.filter(({ isLive }) => isLive);
     // Only a service keeps `count` allocations running, and has Nomad judge their health.
     const isJudged = job.isService && !job.isStopped;
-    const healthOf = await health.read(job, isJudged ? live : []);
-    const deploying = await steering.deployingGroups(name);
-    const canaries = deploying.all.length === 0 ? undefined : await userJobs.unpromotedCanaries(name);
+    const healthOf = await health?.read(job, isJudged ? live : []);
+    const canaries = deploying.all.length === 0 ? undefined : await this.deps.userJobs.unpromotedCanaries(job);
     const requirements = requirementsByGroup(job.document);
+    const { mayMark } = this.facts;
     const groups = [];
     for (const [groupName, group] of job.groups) {
       const policies = policiesOf(group);
       const hasOptedIn = group.followsRanks || group.isDryRun;
-      const mode = rebalanceModeOf(group);
-      const wantsMoves = (hasOptedIn || mode !== undefined) && job.isService;
+      const mayMove = wantsMoves(group) && job.isService;
       // All obstacles are named at once, so that one deployment can remove them.
-      const risks = wantsMoves ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
+      const risks = mayMove ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
       // Advice on how a group may move is premature while Nomad cannot place it.
       const unplaced = deploying.unplaced.includes(groupName) ? risks[0] : undefined;
-      const obstacle = unplaced ?? reasonNotToFollow(job, group) ?? risks[0];
-      const againstRebalancing = unplaced ?? reasonNotToRebalance(job, group) ?? risks[0];
+      const obstacle = unplaced ?? reasonNotToFollow(job, group, mayMark) ?? risks[0];
+      // Selecting the job would give the leader the right to mark.
+      const againstRebalancing = unplaced ?? reasonNotToRebalance(job, group, mayMark || !mayMove) ?? risks[0];
       const named = hasOptedIn && policies.length > 0 ? obstacle : againstRebalancing;
       const furtherRisks = risks.filter((risk) => !isDeepStrictEqual(risk, named));
       const judged = isJudged ? all.filter((one) => one.group === groupName) : [];
       const members = judged
         .filter(({ isLive }) => isLive)
-        .map((one) => ({ allocationId: one.id, node: one.clientName, ...healthOf(one) }));
+        .flatMap((one) => (healthOf ? { allocationId: one.id, node: one.clientName, ...healthOf(one) } : []));
       const { services } = group;
-      const mayBeUneven =
-        isJudged && group.count > 1 && members.length === group.count && !deploying.all.includes(groupName);
+      const isDeploying = deploying.all.includes(groupName);
+      const ofKeys = keyWarnings(job.document, groupName);
+      const hasChoice = policies.length > 0 || (isJudged && group.count > 1);
       const ranked = {
         name: groupName,
         policies,
         ...omitUndefined({
           reasonNotToFollow: obstacle && stayText(obstacle, Date.now()),
-          callerWarning: wantsMoves && named === undefined ? callerWarning(members) : undefined,
+          obstacleCode: obstacle?.code,
+          callerWarning: mayMove && named === undefined ? callerWarning(members) : undefined,
           canaries: canaries?.get(groupName),
           blocks: renderedBlocksOf(group),
         }),
         ...(isJudged && { count: group.count }),
-        ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf(one).problem),
+        ...groupHealth(isJudged ? group.count : 0, judged, (one) => healthOf?.(one).problem),
+        keyWarnings: ofKeys,
         warnings: [
-          ...keyWarnings(job.document, groupName),
+          ...ofKeys.map(({ text }) => text),
           ...furtherRisks.map((risk) => stayText(risk, Date.now())),
-          ...(wantsMoves ? earlyEndWarnings(job, groupName) : []),
+          ...(mayMove ? earlyEndWarnings(job, groupName) : []),
         ],
         hasOptedIn,
-        isDeploying: deploying.all.includes(groupName),
+        isDeploying,
         ...(group.isDryRun && { isDryRun: true }),
         crossesDatacenters: group.crossesDatacenters,
         keepsDatacenter: group.keepsDatacenter,
@@ -122,100 +166,70 @@ export class RankedJobReader {
         hasSideSpread: hasSideSpread(group),
         ownRules: ownRulesOf(group),
         canCancelRanks: canCancelRanks(group),
-        requirements: policies.length === 0 && !mayBeUneven ? [] : await this.#judge(requirements.get(groupName) ?? []),
-        copies: live.filter((one) => one.group === groupName).map(({ id, clientId }) => ({ id, clientId })),
+        requirements: hasChoice ? await this.#judge(requirements.get(groupName) ?? []) : [],
       };
-      if (isJudged && policies.length > 0) ranked.warnings.push(...(await this.#limitWarnings(job, group, ranked)));
-      const rebalancing = {
-        hasKey: group.hasRebalanceKey,
-        ...omitUndefined({ mode, obstacle: againstRebalancing && stayText(againstRebalancing, Date.now()) }),
-      };
-      const { uneven, copies = ranked.copies } =
-        mayBeUneven && policies.length < 2 ? await this.#balance(job, group, ranked, live) : {};
-      groups.push({ ...ranked, copies, rebalancing: { ...rebalancing, ...omitUndefined({ uneven }) } });
+      const allowedIds = hasChoice ? await this.#allowedIds(job, ranked) : [];
+      if (isJudged && policies.length > 0) ranked.warnings.push(...(await this.#limitWarnings(job, group, allowedIds)));
+      const { uneven, ...placed } = await this.#readLayout({ job, groupName, group, live, allowedIds, isDeploying });
+      const rebalancing = { ...rebalancingOf(job, group, againstRebalancing), ...omitUndefined({ uneven }) };
+      groups.push({ ...ranked, ...placed, rebalancing });
     }
     const rankings = [];
     for (const policy of new Set(groups.flatMap(({ policies }) => policies))) {
       rankings.push({ policy, clients: await this.#ranks(policy) });
     }
     const { isParent, datacenters, crossesDatacenters } = job;
-    return {
-      ...name,
-      isParent,
-      datacenters,
-      pool: poolOf(job),
-      crossesDatacenters,
-      hasOptedIn: job.followsRanks || job.isDryRun,
-      isDeploying: deploying.all.length > 0,
-      groups,
-      rankings,
-    };
+    return { ...toJobName(job), isParent, datacenters, pool: poolOf(job), crossesDatacenters, groups, rankings };
   }
 
   /** Lists what keeps a group that has opted in from moving, until its owner acts. */
   async #risks(state: JobState, name: string, group: MovableGroup): Promise<GroupObstacle[]> {
     const restarts = await this.deps.dependents.obstacles(state.job, name);
-    return [stalledUpdate(state, name) ?? [], risksOfMoving(group), restarts].flat();
+    return [stalledUpdate(state, name) ?? [], risksOfMoving(group, this.facts.mayMark), restarts].flat();
   }
 
-  async #limitWarnings(job: MovableJob, group: MovableGroup, ranked: RankedGroup): Promise<string[]> {
-    if (group.distinctProperties.length === 0) return [];
-    const { allowed } = await this.#clientsFor(job, ranked);
+  #limitWarnings(job: MovableJob, group: MovableGroup, allowedIds: readonly string[]): Promise<string[]> {
     return propertyLimitWarnings(job, group, {
-      allowedIds: allowed.map(({ id }) => id),
+      allowedIds,
       propertyOf: async (id, attribute) => (await this.#client(id))?.properties.get(attribute),
       excludedBy: (filter) => this.#excludedBy(filter),
     });
   }
 
-  /** Applies the leader's rule to the group, but knows nothing of the nodes' health. */
-  async #balance(job: MovableJob, group: MovableGroup, ranked: RankedGroup, live: readonly GroupAllocation[]) {
-    const { listed, allowed } = await this.#clientsFor(job, ranked);
-    const [policy = NO_POLICY] = ranked.policies;
-    const ranks = new Map((policy === NO_POLICY ? [] : await this.#ranks(policy)).map((one) => [one.id, one]));
-    const clients = new Map(listed.map((one) => [one.id, rankedClientOf(one, policy, ranks.get(one.id))]));
-    const used = ranked.copies.flatMap(({ clientId }) => clients.get(clientId) ?? []);
-    const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
-    const copies = ranked.copies.map((one) => ({
-      ...one,
-      ...omitUndefined({ datacenter: spansDatacenters ? clients.get(one.clientId)?.datacenter : undefined }),
-    }));
-    const valuesOf = await this.#valuesOf(group, [...allowed, ...used], live);
-    const layout = { group, policy, used, avoided: new Set<string>(), valuesOf };
-    const targets = allowed.flatMap(({ id }) => clients.get(id) ?? []);
-    return { copies, uneven: findUnevenness(layout, job, { live, valuesOf }, targets) };
+  /** Nomad's list has no metadata, so each client costs a request, unless its sidecar tells enough. */
+  async #readLayout(given: Omit<LayoutInputs, "clients" | "propertiesOf" | "sidecarOf">) {
+    const { group, live, allowedIds } = given;
+    const needsAll = needsProperties(group);
+    const ids = new Set([...(group.count > 1 ? allowedIds : []), ...live.map(({ clientId }) => clientId)]);
+    const missing = [...ids].filter((id) => !this.#properties.has(id) && (needsAll || !this.#sidecarOf(id)));
+    await forEachConcurrently(missing, MAX_CONCURRENT_READS, async (id) => {
+      this.#properties.set(id, (await this.#client(id))?.properties);
+    });
+    const [policy = NO_POLICY] = policiesOf(group);
+    const clients = await cached(this.#clientsByPolicy, policy, async () =>
+      clientsByPolicy(await this.#listClients(), policy, policy === NO_POLICY ? [] : await this.#ranks(policy)),
+    );
+    const propertiesOf = (id: string) => this.#properties.get(id);
+    return layoutOf({ ...given, clients, propertiesOf, sidecarOf: (id) => this.#sidecarOf(id) });
   }
 
-  /** Nomad's list has no metadata, so each client is read if one of the group's own blocks needs more than the list. */
-  async #valuesOf(
-    group: MovableGroup,
-    clients: readonly Pick<ListedClient, "id" | "datacenter">[],
-    live: readonly GroupAllocation[],
-  ) {
-    const byId = new Map<string, ReadonlyMap<string, string> | undefined>(
-      clients.map(({ id, datacenter }) => [
-        id,
-        new Map([
-          [CLIENT_ID, id],
-          [DATACENTER, datacenter],
-        ]),
-      ]),
+  #sidecarOf(clientId: string): NodeView | undefined {
+    this.#sidecarsById ??= new Map(
+      this.facts.nodes.filter(({ trust }) => isTrusted(trust)).map((node) => [node.state?.record.nomadNodeId, node]),
     );
-    const blocks = [...group.spreads, ...group.affinities, ...group.distinctProperties];
-    if (blocks.some(({ attribute }) => ![CLIENT_ID, DATACENTER].includes(attribute) && !isRankOrSide(attribute))) {
-      const ids = new Set([...byId.keys(), ...live.map(({ clientId }) => clientId)]);
-      await forEachConcurrently([...ids], MAX_CONCURRENT_READS, async (id) => {
-        byId.set(id, (await this.#client(id))?.properties);
-      });
-    }
-    return (id: string) => (attribute: string) => byId.get(id)?.get(attribute);
+    return this.#sidecarsById.get(clientId);
   }
 
   /** A client without a rank can take an allocation too. */
-  async #clientsFor(job: MovableJob, group: RankedGroup) {
-    const all = await (this.#allClients ??= this.deps.steering.clients());
-    const listed = all.map((one) => ({ ...one, isSchedulable: one.isReady && one.isEligible, rank: RANK.noData }));
-    return { listed, allowed: allowedClients({ job: { ...job, pool: poolOf(job) }, group, clients: listed }) };
+  async #allowedIds(job: MovableJob, group: Pick<RankedGroup, "requirements">): Promise<string[]> {
+    const clients = await this.#listClients();
+    return allowedClients({ job: { ...job, pool: poolOf(job) }, group, clients }).map(({ id }) => id);
+  }
+
+  #listClients(): Promise<ClientRank[]> {
+    return (this.#allClients ??= this.deps.steering
+      .clients()
+      .then((all) => all.map((one) => ({ isSchedulable: one.isReady && one.isEligible, rank: RANK.noData, ...one }))));
   }
 
   #client(id: string): Promise<NomadClient | undefined> {
@@ -247,10 +261,24 @@ export class RankedJobReader {
   }
 }
 
-function rankedClientOf(client: ClientRank, policy: string, ranked: ClientRank | undefined): RankedClient {
-  const ranks = new Map(ranked && [[policy, ranked.isBorrowed ? RANK.noData : ranked.rank]]);
-  const sides = new Map<string, Side>(isGood(ranks.get(policy)) ? [[policy, ranked?.isFar ? "far" : "near"]] : []);
-  return { ...client, node: undefined, ranks, confirmedSides: sides };
+function wantsMoves(group: MovableGroup): boolean {
+  return group.followsRanks || group.isDryRun || rebalanceModeOf(group) !== undefined;
+}
+
+function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObstacle | undefined) {
+  const { hasRebalanceKey, selection } = group;
+  const isAsked = hasRebalanceKey || selection === "selected" || selection === "excepted";
+  const isSkipped = !isAsked && selection !== "unmatched";
+  return {
+    hasKey: hasRebalanceKey,
+    isTurnedOff: isAsked && !hasMoveMode(group),
+    ...omitUndefined({
+      mode: rebalanceModeOf(group),
+      skipped: isSkipped ? { code: selection, text: notSelectedText(selection, job) } : undefined,
+      obstacle: obstacle && stayText(obstacle, Date.now()),
+      obstacleCode: obstacle?.code,
+    }),
+  };
 }
 
 function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {

@@ -25,6 +25,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const inputs = {
     stays: ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [],
     moves: movesIn(ledger),
+    isLeaderless: lock === undefined,
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,
     targets: new Map(policies.map((policy) => [policy, statusOf(policy)?.targets ?? []])),

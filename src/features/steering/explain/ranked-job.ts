@@ -18,6 +18,7 @@ import { flag, type RecordOf } from "../../../base/fields.js";
 import { parseObject } from "../../../base/json/read-json.js";
 import type { RenderedBlocks } from "../planner/jobs/rendered-blocks.js";
 import type { Rank } from "../ranks/rank.js";
+import type { Balance } from "./row/row.js";
 
 /** No policy can have this name. */
 export const RANKED_JOB_DOCUMENT = "nomad/job";
@@ -48,8 +49,13 @@ const rebalancingFields = {
   mode: optional(checked<MoveMode>("a mode", (mode) => typeof mode === "string")),
   /** True if the job or the group sets ibrl_rebalance, to any value. */
   hasKey: flag,
+  /** True if a key or an exception keeps the group from being rebalanced. */
+  isTurnedOff: optional(boolean),
+  /** Why the selection skips the group, although it covers the job. */
+  skipped: optional(object({ code: text, text })),
   /** What keeps the group from being rebalanced, whether or not it has opted in. */
   obstacle: optional(string),
+  obstacleCode: optional(text),
   /** A move that would even the group out (planner/rebalance/unevenness.ts). */
   uneven: optional(object({ attribute: optional(string), from: unevenEnd, to: unevenEnd })),
 };
@@ -60,12 +66,19 @@ const groupFields = {
   policies: array(text),
   /** Absent if the group's running allocations follow the ranks. */
   reasonNotToFollow: optional(string),
+  /** The code of that reason. A sidecar of release 0.14 sends no codes, and neither places nor a balance. */
+  obstacleCode: optional(text),
+  places: optional(array(object({ name: string, count }))),
+  balance: optional(checked<Balance>("a balance", (code) => typeof code === "string")),
+  /** The attribute of the spread that is not met. */
+  unmetSpread: optional(string),
+  keyWarnings: optional(array(object({ summary: text, text }))),
   ownRules: arrayOrEmpty(text),
   requirements: arrayOrEmpty(object(requirementFields)),
   /** Present while a deployment of the group is not promoted. */
   canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
-  /** An allocation has its datacenter if the group may use several. */
-  copies: array(object({ id: text, clientId: text, datacenter: optional(string) })),
+  /** A client without a zone has the name of its Nomad datacenter there. */
+  copies: array(object({ id: text, clientId: text, clientName: optional(string), zone: optional(string) })),
   /** Only a running service has a count. */
   count: optional(count),
   problems: arrayOrEmpty(text),
@@ -86,9 +99,8 @@ const groupFields = {
   blocks: optional(checked<RenderedBlocks>("a name", (name) => typeof name === "string")),
   /** True if the job has constraints that `requirements` leaves out, as in the web UI. */
   hasUnreadConstraints: optional(boolean),
-  /** True if an active deployment covers the group. If a sidecar of release 0.13 read the job, the job's field applies. */
+  /** True if an active deployment covers the group. */
   isDeploying: optional(boolean),
-  /** Absent if a sidecar of release 0.13 read the job. */
   rebalancing: optional(object(rebalancingFields)),
 };
 
@@ -100,8 +112,6 @@ const jobFields = {
   datacenters: array(string),
   pool: string,
   crossesDatacenters: flag,
-  hasOptedIn: optional(boolean),
-  isDeploying: optional(boolean),
   groups: array(object(groupFields)),
   rankings: array(object({ policy: text, clients: array(object(clientFields)) })),
 };

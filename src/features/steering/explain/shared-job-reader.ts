@@ -2,10 +2,12 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { SharedReadQueue } from "../../placement/stored-records.js";
-import { type ClientsById, RankedJobReader, type RankedJobReaderDeps } from "./job-reader.js";
+import { type ClientsById, type ClusterFacts, RankedJobReader, type RankedJobReaderDeps } from "./job-reader.js";
 import type { RankedJob } from "./ranked-job.js";
 
 export interface SharedJobReaderDeps extends RankedJobReaderDeps {
+  /** Rejects with ConsulError. */
+  facts: () => Promise<ClusterFacts>;
   clock: Pick<Clock, "monoMs">;
 }
 
@@ -22,7 +24,7 @@ export class SharedJobReader {
 
   constructor(private readonly deps: SharedJobReaderDeps) {}
 
-  /** Returns undefined if Nomad has no such job. Rejects with NomadError. */
+  /** Returns undefined if Nomad has no such job. Rejects with NomadError or ConsulError. */
   read(name: JobName, signal?: AbortSignal): Promise<RankedJob | undefined> {
     return this.#queue.read(jobKey(name), () => this.#readNow(name), signal);
   }
@@ -32,7 +34,7 @@ export class SharedJobReader {
     if (this.#reader === undefined || nowMs - this.#createdAtMs >= SHARED_FOR_MS) {
       if (this.#details === undefined || nowMs - this.#details.atMs >= DETAILS_SHARED_FOR_MS)
         this.#details = { byId: new Map(), atMs: nowMs };
-      this.#reader = new RankedJobReader(this.deps, this.#details.byId);
+      this.#reader = new RankedJobReader(this.deps, await this.deps.facts(), this.#details.byId);
       this.#createdAtMs = nowMs;
     }
     try {

@@ -14,7 +14,7 @@ export interface BalanceInputs {
   live: JobLayout["live"];
   /** The clients that take work and that the group may use. */
   allowed: readonly RankedClient[];
-  zoneOf: (clientId: string) => string | undefined;
+  zoneOf: (clientId: string) => string;
 }
 
 export interface JudgedBalance {
@@ -27,12 +27,17 @@ export interface JudgedBalance {
 
 type Spread = ReturnType<typeof appliedSpreadsOf>[number];
 
+/** The percentages of a spread over a rank or a side are only weights. */
+export function ownSpreadsIn(group: Layout["group"]): Spread[] {
+  return appliedSpreadsOf(group).filter(({ attribute }) => !isRankOrSide(attribute));
+}
+
 export function judgeBalance(inputs: BalanceInputs): JudgedBalance {
   const { job, layout, live, allowed, zoneOf } = inputs;
   const { group, used, valuesOf } = layout;
   const uneven = findUnevenness(layout, job, { live, valuesOf }, allowed);
   if (uneven) return { balance: uneven.attribute ? "uneven" : "crowded", attribute: uneven.attribute, uneven };
-  const spreads = appliedSpreadsOf(group).filter(({ attribute }) => !isRankOrSide(attribute));
+  const spreads = ownSpreadsIn(group);
   const bySides = hasSideSpread(group) ? balanceOfSides(inputs) : undefined;
   if (bySides !== undefined && bySides !== "even") return { balance: bySides };
   for (const spread of spreads) {

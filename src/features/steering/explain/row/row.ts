@@ -44,7 +44,7 @@ export interface Reason {
 
 export interface MoveState {
   code: "idle" | "due" | "moving" | "waiting" | "paused" | "dry-run" | "blocked" | "not-selected" | "off" | "unknown";
-  /** Present if the group is due, waiting or blocked. */
+  /** Present if the group is due, waiting or blocked, or if the selection skips it. */
   reason?: Reason;
   /** The earliest time of a move that is due. A leader of release 0.14 does not store it. */
   atMs?: number;

@@ -29,7 +29,13 @@ const jobLevels = json.object({
   groups: json.at("TaskGroups", json.arrayOrEmpty(json.object(groupFields))),
 });
 
-export function keyWarnings(document: json.JsonObject, groupName: string): string[] {
+export interface KeyWarning {
+  /** A few words for the job's row, such as `unknown key ibrl_rebalanse`. */
+  summary: string;
+  text: string;
+}
+
+export function keyWarnings(document: json.JsonObject, groupName: string): KeyWarning[] {
   const job = jobLevels.read(document);
   const group = job.groups.find(({ name }) => name === groupName);
   if (group === undefined) return [];
@@ -37,13 +43,22 @@ export function keyWarnings(document: json.JsonObject, groupName: string): strin
     [...meta].flatMap(([key, value]) => {
       const inherited = key === REBALANCE_META_KEY ? job.meta.get(FOLLOW_META_KEY) : undefined;
       const advice = adviceFor(key, value, level, job.meta.get(key) ?? inherited);
-      return advice === undefined ? [] : `The key ${key} in ${place} ${advice}`;
+      return advice === undefined
+        ? []
+        : { summary: summaryOf(key, value), text: `The key ${key} in ${place} ${advice}` };
     });
   return [
     ...warningsOf(job.meta, "job"),
     ...warningsOf(group.meta, "group"),
     ...group.tasks.flatMap(({ name, meta }) => warningsOf(meta, "task", `the meta of the task "${name}"`)),
   ];
+}
+
+function summaryOf(key: string, value: string): string {
+  if (![...MOVE_KEYS, ...JOB_KEYS].includes(key)) return `unknown key ${key}`;
+  const isValid =
+    !SWITCHES.includes(key) || ["true", "false", ...(MODES.includes(key) ? [DRY_RUN] : [])].includes(value);
+  return isValid ? `misplaced ${key}` : `invalid ${key} = "${value}"`;
 }
 
 function adviceFor(key: string, value: string, level: Level, valueInJob: string | undefined): string | undefined {

@@ -12,12 +12,12 @@ async function warningsFor(policies: string[], nodes: NodeView[] = []): Promise<
   const lock = { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ ranks: [{ policy: "*" }] })) };
   const source = {
     endpoint: { kind: "consul" },
-    stored: { eligibility: async () => [lock], policy: async () => undefined },
+    stored: { policy: async () => undefined },
     clusterPolicy: async () => undefined,
     services: async () => new Map(),
   } as unknown as PlacementSource;
   const jobs = policies.map((policy) => ({ groups: [], rankings: [{ policy, clients: [] }] }) as unknown as RankedJob);
-  return (await explainJobs(jobs, { source, nodes, sourceArguments: [] })).warnings;
+  return (await explainJobs(jobs, { source, nodes, documents: [lock], sourceArguments: [] })).warnings;
 }
 
 describe("explainJobs", () => {

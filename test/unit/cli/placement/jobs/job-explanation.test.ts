@@ -1,6 +1,6 @@
 import { jobExplanationText } from "../../../../../src/cli/placement/jobs/job-explanation.js";
 import { explainJob, type ExplanationInputs } from "../../../../../src/features/steering/explain/job-explanation.js";
-import { RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
+import { clusterFactsOf, RankedJobReader } from "../../../../../src/features/steering/explain/job-reader.js";
 import { parseRankedJob } from "../../../../../src/features/steering/explain/ranked-job.js";
 import { guardSpread, rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import type { NodeView } from "../../../../../src/beacon/trust/node-view.js";
@@ -33,22 +33,16 @@ async function explained(
   });
   Object.assign(job.allocations.at(-1)!, last);
   const userJobs = { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() };
-  const read = await new RankedJobReader({
-    steering: model.nomad(),
-    userJobs,
-    health: model.health(),
-    dependents: model.dependents(),
-  }).read({
-    namespace: "default",
-    jobId: "api",
-  });
+  const deps = { steering: model.nomad(), userJobs, health: model.health(), dependents: model.dependents() };
+  const facts = { ...clusterFactsOf([], []), mayMark: false };
+  const read = await new RankedJobReader(deps, facts).read({ namespace: "default", jobId: "api" });
   const explanation = explainJob(parseRankedJob(Buffer.from(JSON.stringify(read))), {
     nodes: [1, 2, 3, 4].map(
       (n) => ({ name: `node-${n}`, trust: "pinned", state: { record: { nomadNodeId: `client-${n}` } } }) as NodeView,
     ),
     decisions: new Map(),
     warned: new Map([["node-4", "it loses packets"]]),
-    stays: [{ allocationId: "api-1", reason: "No better node has room for it." }],
+    stays: [{ allocationId: "api-1", code: "waiting", reason: "No better node has room for it." }],
     pauses: [],
     failedJobs: new Map(),
     currentPolicies: ["near"],
@@ -85,6 +79,11 @@ describe("jobExplanationText", () => {
       "Job api, group web: 1 of 3 allocations on the best nodes by policy near.",
       "All 2 good nodes that the job may use have the same rank, so none of them is preferred.",
       "Running allocations are moved to better-ranked nodes within their datacenter.",
+      "",
+      "Runs in   dc1 3, edge 0",
+      "Balance   one zone, no spread",
+      "Nearness  1 of 3 on best",
+      "IBRL      moves soon",
       "",
       "ALLOCATION  NODE     RANK         ZONE",
       "api-0       node-1   1 (best)     dc1",

@@ -118,7 +118,7 @@ async function explainRead(read: unknown, setting: Partial<Setting>) {
     ),
     decisions: new Map([["fast", await decideOver(candidates, { spawn })]]),
     warned: new Map(),
-    stays: [{ allocationId: "alloc-0", reason: "It can move after 12:05 UTC." }],
+    stays: [{ allocationId: "alloc-0", code: "waiting", reason: "It can move after 12:05 UTC." }],
     pauses: [],
     failedJobs: new Map(),
     currentPolicies: ["fast"],
@@ -132,6 +132,12 @@ async function explainRead(read: unknown, setting: Partial<Setting>) {
 const explained = async (setting: Setting) => jobExplanationText(await explanationOf(setting), PLAIN);
 
 const listed = async (setting: Setting) => jobOverviewText([await explanationOf(setting)], PLAIN);
+
+/** Returns the cells of the table's first row by their headings. */
+async function rowOf(setting: Setting): Promise<Record<string, string | undefined>> {
+  const [headings = [], cells = []] = (await listed(setting)).split("\n").map((line) => line.split(/ {2,}/));
+  return Object.fromEntries(headings.map((heading, i) => [heading, cells[i]]));
+}
 
 test("explainJob says which ranks are borrowed, and that nothing moves for them", async () => {
   const text = await explained({ onNodes: [3, 4, 1], borrowers: [1, 2, 4] });
@@ -156,6 +162,11 @@ describe("explainJob, if the ranks do not fit the group", () => {
       "Job api, group web: not steered by policy fast, with 1 of 3 allocations on the best nodes that it may use.",
       "The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
       "The job has opted in to automatic moves, but the ranks do not match the nodes that the job may use.",
+      "",
+      "Runs in   north 2, west 1",
+      "Balance   no spread",
+      "Nearness  1 of 3 on best",
+      "IBRL      blocked: ranks do not fit",
       "",
       "ALLOCATION  NODE    RANK               ZONE",
       "alloc-2     node-3  3 (third choice)   west",
@@ -308,70 +319,99 @@ describe("both forms of cluster explain, before a failover", () => {
   const served = (Provider: string) => ({ ShutdownDelay: 5e9, Services: [{ Name: "api", Provider, Checks: [{}] }] });
   const Templates = [{ EmbeddedTmpl: '{{ service "api" }}', ChangeMode: "restart" }];
   const web = { Name: "web", Count: 3, Affinities: rankAffinities("fast"), ...served("consul") };
-  test.each<Partial<Setting> & { follows: string; says: string }>([
+  const unplacedMailer = {
+    Status: "running",
+    TaskGroups: {
+      web: { DesiredCanaries: 0, DesiredTotal: 3, PlacedAllocs: 3 },
+      mailer: { DesiredCanaries: 0, DesiredTotal: 1, PlacedAllocs: 0 },
+    },
+  };
+  const refusal = { name: "default", refusal: "plan: refused", permission: "plan-job" };
+
+  test.each<Partial<Setting> & { state: string; says: string }>([
     {
       group: { Count: 2, Meta: { ibrl_min_healthy: "2" } },
       onNodes: [1, 2],
-      follows: "no",
+      state: "blocked: group too small",
       says: "must exceed its ibrl_min_healthy",
     },
-    { group: { Count: 1 }, onNodes: [], follows: "no", says: 'add ibrl_min_healthy = "0"' },
-    { group: { Volumes: { logs: { Type: "host", Source: "logs" } } }, follows: "no", says: 'host volume "logs"' },
-    { group: { ...served("consul"), Tasks: [{ Templates }] }, follows: "no", says: "lists its own service" },
-    { job: { Meta: { ibrl_folow_ranks: "true" } }, follows: "no", says: "Did you mean ibrl_follow_ranks?" },
+    { group: { Count: 1 }, onNodes: [], state: "blocked: group too small", says: 'add ibrl_min_healthy = "0"' },
     {
-      job: { Meta: { ibrl_follow_ranks: "true" } },
-      follows: "in its datacenter",
-      says: "Note: Healthy allocations move",
+      group: { Volumes: { logs: { Type: "host", Source: "logs" } } },
+      state: "blocked: local data",
+      says: 'host volume "logs"',
     },
     {
-      group: { Meta: { ibrl_cross_datacenters: "false" } },
-      follows: "in its datacenter",
-      says: "ibrl_cross_datacenters is turned off",
+      group: { ...served("consul"), Tasks: [{ Templates }] },
+      state: "blocked: would restart itself",
+      says: "lists its own service",
     },
-    { group: served("nomad"), onNodes: [], follows: "not now", says: "Note: Nomad's registry lists a new allocation" },
-    { group: served("consul"), follows: "yes", says: "cannot see all of the group's checks" },
-    { job: { Version: 3 }, follows: "no", says: "Run `nomad job revert -namespace default api 0`" },
-    { job: { Version: 3 }, deployment: deploymentOf("web"), follows: "not now", says: "but its deployment must end" },
-    { deployment: deploymentOf("web"), follows: "not now", says: "its deployment must end first" },
     {
-      deployment: {
-        Status: "running",
-        TaskGroups: {
-          web: { DesiredCanaries: 0, DesiredTotal: 3, PlacedAllocs: 3 },
-          mailer: { DesiredCanaries: 0, DesiredTotal: 1, PlacedAllocs: 0 },
-        },
-      },
-      follows: "no",
+      job: { Meta: { ibrl_folow_ranks: "true" } },
+      state: "not selected; unknown key ibrl_folow_ranks",
+      says: "Did you mean ibrl_follow_ranks?",
+    },
+    { job: { Version: 3 }, state: "blocked: update failed", says: "Run `nomad job revert -namespace default api 0`" },
+    {
+      deployment: unplacedMailer,
+      state: "blocked: deployment stuck",
       says: "The job's deployment cannot end, because Nomad finds no node for the group mailer.",
     },
     {
       job: { TaskGroups: [web, { Name: "front", Count: 1, Tasks: [{ Templates }] }] },
-      follows: "no",
-      says: "Running allocations are not moved. A move would restart the group front,",
+      state: "blocked: would restart others",
+      says: "A move would restart the group front,",
     },
-    {
-      group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
-      follows: "no",
-      says: "round trips. In the job file, replace the affinity and spread blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
-    },
-  ])("say: $says", async ({ follows, says, ...setting }) => {
-    const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
-    expect(jobExplanationText(job, PLAIN)).toContain(says);
-    const list = jobOverviewText([job], PLAIN);
-    expect(list).toMatch(new RegExp(`^api +web .*  ${follows}$`, "m"));
-    expect(list.split(says)).toHaveLength(2);
+    { group: { Affinities: null, Spreads: null }, state: "blocked: needs one policy", says: "exactly one policy" },
+    { namespaces: [refusal], state: "blocked: no permission", says: "its token lacks plan-job there" },
+    { onNodes: [1, 2], state: "waits: health", says: "1 allocation is missing." },
+  ])("say $state, and: $says", async ({ state, says, ...given }) => {
+    const setting = { onNodes: [1, 1, 2], ...given };
+    expect(await explained(setting)).toContain(says);
+    expect(await rowOf(setting)).toMatchObject({ IBRL: state });
+    expect((await listed(setting)).split(says)).toHaveLength(2);
   });
 
-  test.each<Partial<Setting>>([
-    { job: { Meta: {} }, group: { Count: 2 }, onNodes: [1, 2] },
-    { group: { Meta: { ibrl_follow_ranks: "false" } } },
-    { deployment: deploymentOf("nightly") },
-    { job: { Meta: { ibrl_follow_ranks: "true" }, Datacenters: ["east"] } },
-  ])("have no remark on a group that is as its owner wants it: %j", async (setting) => {
-    const job = await explanationOf({ onNodes: [1, 1, 2], ...setting });
-    expect(jobOverviewText([job], PLAIN).split("\n")).toHaveLength(2);
-    expect(jobExplanationText(job, PLAIN)).not.toMatch(/Warning|Note/);
+  test.each<Partial<Setting> & { state: string; says: string }>([
+    { job: { Meta: { ibrl_follow_ranks: "true" } }, state: "nothing to do", says: "Note: Healthy allocations move" },
+    {
+      group: { Meta: { ibrl_cross_datacenters: "false" } },
+      state: "nothing to do",
+      says: "ibrl_cross_datacenters is turned off",
+    },
+    { group: served("nomad"), onNodes: [], state: "waits: health", says: "Note: Nomad's registry lists a new" },
+    { group: served("consul"), state: "nothing to do", says: "cannot see all of the group's checks" },
+    {
+      job: { Version: 3 },
+      deployment: deploymentOf("web"),
+      state: "waits: deployment",
+      says: "but its deployment must",
+    },
+    { deployment: deploymentOf("web"), state: "waits: deployment", says: "its deployment must end first" },
+    { currentPolicies: [], state: "blocked: ranks frozen", says: "ranks are not being updated" },
+    { currentPolicies: [], isLeaderless: true, state: "blocked: no leader", says: "whose ranks are frozen" },
+    {
+      group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
+      state: "blocked: needs one policy",
+      says: "round trips. In the job file, replace the affinity and spread blocks of all policies with the output of either `hypercore policy render fast` or `hypercore policy render cache`.",
+    },
+  ])("say $state, and only for the job: $says", async ({ state, says, ...given }) => {
+    const setting = { onNodes: [1, 1, 2], stays: [], ...given };
+    expect(await explained(setting)).toContain(says);
+    expect(await rowOf(setting)).toMatchObject({ IBRL: state });
+    expect(await listed(setting)).not.toContain(says);
+  });
+
+  test.each<Partial<Setting> & { state: string }>([
+    { job: { Meta: {} }, group: { Count: 2 }, onNodes: [1, 2], state: "not selected" },
+    { group: { Meta: { ibrl_follow_ranks: "false" } }, state: "turned off" },
+    { deployment: deploymentOf("nightly"), state: "nothing to do" },
+    { job: { Meta: { ibrl_follow_ranks: "true" } }, state: "nothing to do" },
+  ])("have no remark on a group that is as its owner wants it: %j", async ({ state, job, ...given }) => {
+    const setting = { onNodes: [1, 1, 2], stays: [], job: { Datacenters: ["east"], ...job }, ...given };
+    expect(await rowOf(setting)).toMatchObject({ IBRL: state });
+    expect(await listed(setting)).toMatch(/^.*\n.*\n\n`hypercore cluster explain JOB` has the details\.$/);
+    expect(await explained(setting)).not.toMatch(/Warning|Note/);
   });
 });
 
@@ -393,13 +433,14 @@ const EVEN_SIDES = { Spreads: [{ ...sideSpread("fast"), SpreadTarget: null }] };
 
 describe("a group with the spread over the sides", () => {
   test.each([
-    { onNodes: [3, 1, 2], share: "2 of 3, 1", job: {} },
-    { onNodes: [3, 1], share: "1 of 2, 1", job: { Meta: {} } },
-    { onNodes: [3, 4, 5, 1, 1, 2], share: "3 of 6, 3", job: {} },
-  ])("has no obstacle on the nodes $onNodes", async ({ onNodes, share, job }) => {
+    { onNodes: [3, 1, 2], near: "2 of 3 near", job: {} },
+    { onNodes: [3, 1], near: "1 of 2 near", job: { Meta: {} } },
+    { onNodes: [3, 4, 5, 1, 1, 2], near: "3 of 6 near", job: {} },
+  ])("has no obstacle on the nodes $onNodes", async ({ onNodes, near, job }) => {
     const stays = [{ allocationId: "alloc-0", code: "no-room-on-better-nodes", reason: "It stays." }];
     const setting = { ...ZONED, onNodes, job, stays, group: { ...SPREAD, Count: onNodes.length } };
-    expect((await listed(setting)).split("\n").slice(1)).toEqual([expect.stringContaining(`${share} spread out`)]);
+    expect(await rowOf(setting)).toMatchObject({ BALANCE: "even", NEARNESS: near });
+    expect(await listed(setting)).not.toContain("It stays");
     expect(await explained(setting)).not.toMatch(/worse than|competes|It stays|Note/);
     expect((await explanationOf(setting)).groups[0]?.copies[0]).toMatchObject({
       isOnBestNode: false,
@@ -426,11 +467,16 @@ describe("a group with the spread over the sides", () => {
 
   test.each(["too-many-misses", "no-lasting-gain"])("is not far by design after the leader's %s", async (code) => {
     const stays = [{ allocationId: "alloc-0", code, reason: "It gained nothing." }];
-    for (const form of [explained, listed]) {
-      const text = await form({ ...ZONED, onNodes: [3, 1, 2], group: SPREAD, stays });
-      expect(text).toMatch(/^(?!.*\d spread out).*some allocations cannot move|^(?!.*\d spread out).*not now/s);
-      expect(text).toContain(": It gained nothing.");
-    }
+    const setting = { ...ZONED, onNodes: [3, 1, 2], group: SPREAD, stays };
+    expect(await explained(setting)).toMatch(
+      /^(?!.*\d spread out).*some allocations cannot move.*: It gained nothing/s,
+    );
+    expect(await listed(setting)).toMatch(/blocked: .*It gained nothing/s);
+  });
+
+  test("counts an allocation in the target's zone as near, whatever its rank", async () => {
+    const setting = { ...ZONED, onNodes: [3, 1, 2], ranks: [1, 2, 3, 3, 4, 1], group: SPREAD };
+    expect(await rowOf(setting)).toMatchObject({ NEARNESS: "2 of 3 near" });
   });
 
   test("is far by design beside a better far client only if its blocks treat those alike", async () => {
@@ -443,12 +489,11 @@ describe("a group with the spread over the sides", () => {
     { onNodes: [1, 1, 2], far: [], cause: /is known to be outside the target's zone.*--zone-from-datacenter/ },
     { onNodes: [4, 5, 5], job: { Datacenters: ["north"] }, cause: /is in the target's zone\./ },
   ])("is told to render without --spread if no client $cause", async ({ cause, ...setting }) => {
-    for (const form of [explained, listed])
-      expect(await form({ ...ZONED, group: SPREAD, ...setting })).toMatch(
-        new RegExp(
-          `(?=.*${cause.source}).*treat all of these clients alike.* output of \`hypercore policy render fast\`\\.`,
-        ),
-      );
+    expect(await explained({ ...ZONED, group: SPREAD, ...setting })).toMatch(
+      new RegExp(
+        `(?=.*${cause.source}).*treat all of these clients alike.* output of \`hypercore policy render fast\`\\.`,
+      ),
+    );
   });
 
   test.each<Partial<Setting>>([{ sites: { ...ZONED.sites, hasLostZone: true } }, { ranks: [1, 1, 6, 6, 6, 1] }])(
@@ -461,9 +506,11 @@ describe("a group with the spread over the sides", () => {
   );
 
   test("shows why the leader has not spread it out", async () => {
-    const stays = [{ allocationId: "alloc-0", reason: "No far node has room." }];
+    const stays = [{ allocationId: "alloc-0", code: "no-room-on-far-nodes", reason: "No far node has room." }];
     for (const form of [explained, listed])
-      expect(await form({ ...ZONED, onNodes: [1, 1, 2], group: SPREAD, stays })).toContain(": No far node has room.");
+      expect(await form({ ...ZONED, onNodes: [1, 1, 2], group: SPREAD, stays })).toMatch(
+        /uneven.*blocked: no room.* No far node has room\./s,
+      );
   });
 });
 
@@ -484,7 +531,7 @@ describe("a gathered group", () => {
       group: { Spreads: SPREAD.Spreads },
       note: /First replace the job's affinity and spread blocks, which come from different versions or options of `policy render`. IBRL moves/,
     },
-    { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones.*ibrl_rebalance/ },
+    { onNodes: [4, 5, 5], far: [], note: /in one zone, north.*the attribute that has your zones/ },
     { onNodes: [1, 1, 1], job: { Datacenters: ["east"] }, note: /on one client.*over \$\{node.unique.id\}/ },
   ])("gets the note $note", async ({ note, ...setting }) => {
     expect(await explained({ ...ZONED, ...setting })).toMatch(note);
@@ -501,11 +548,11 @@ describe("a gathered group", () => {
     expect(await explained({ ...ZONED, ...setting })).not.toContain("single point of failure");
   });
 
-  test("shares one line of the list with the others, and still follows", async () => {
+  test("shares one remedy with the others, and still follows", async () => {
     const api = await explanationOf({ ...ZONED, onNodes: [1, 1, 2] });
-    const shop = await explanationOf({ ...ZONED, onNodes: [2, 2, 2], job: { Meta: {} } });
+    const shop = await explanationOf({ ...ZONED, onNodes: [2, 2, 1], job: { Meta: {} } });
     expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
-      /yes\n.*no\n\napi, shop: Note: All .*for a fix\.$/,
+      /nothing to do\n.*not selected\n\none zone, no spread: api and shop\n {2}All .*policy render --spread`\.\n\n.*$/,
     );
   });
 });
@@ -525,7 +572,7 @@ describe("a group with outdated blocks", () => {
     const renderCommand = `hypercore policy render fast${flags}`;
     expect(jobDocument(job).groups[0]).toMatchObject({ blocks, renderCommand });
     for (const text of [jobExplanationText(job, PLAIN), jobOverviewText([job], PLAIN)])
-      expect(text).toMatch(new RegExp(`Warning: .*are outdated.*output of \`${renderCommand}\`\\.$`));
+      expect(text).toMatch(new RegExp(`Warning: .*are outdated.*output of \`${renderCommand}\`\\.$`, "m"));
   });
 
   test("shares one line of the list with the others", async () => {
@@ -536,7 +583,7 @@ describe("a group with outdated blocks", () => {
       ),
     );
     expect(jobOverviewText(jobs, PLAIN).match(/.*outdated.*/g)).toEqual([
-      expect.stringMatching(/^api, blog, docs: Warning: .*fast --spread` \(api, docs\) or `.* fast` \(blog\)\.$/),
+      expect.stringMatching(/^api, blog and docs: Warning: .*fast --spread` \(api, docs\) or `.* fast` \(blog\)\.$/),
     ]);
   });
 
@@ -565,12 +612,10 @@ describe("a far client in another region", () => {
     const candidates = [0, 0, 2, 9, 80, 150].map((ms, i) => candidate(i + 1, { links: links(ms) }));
     const spawn = evaluator({ rules: { links: [{ service: "db", max_latency_ms: 400 }] } });
     const decisions = new Map([["fast", await decideOver(candidates, { spawn })]]);
-    for (const form of [explained, listed])
-      expect(
-        /Warning: (.*) from the policy's target.*`datacenters`/.exec(
-          await form({ ...ZONED, onNodes: [3, 1, 2], decisions, ...setting }),
-        )?.[1],
-      ).toBe(warns ? "node-5 is 80 ms" : undefined);
+    const remote = { ...ZONED, onNodes: [3, 1, 2], decisions, ...setting };
+    const warning = /Warning: (.*) from the policy's target.*`datacenters`/.exec(await explained(remote));
+    expect(warning?.[1]).toBe(warns ? "node-5 is 80 ms" : undefined);
+    expect((await listed(remote)).includes("and warnings for api")).toBe(warns);
   });
 });
 
@@ -605,10 +650,12 @@ describe("a crowded client", () => {
   });
 
   test("is named by both forms", async () => {
-    for (const form of [explained, listed])
-      expect(await form({ ...ZONED, onNodes: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } })).toContain(
-        "Note: node-1 runs 2",
-      );
+    const setting = { ...ZONED, onNodes: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } };
+    expect(await explained(setting)).toContain("Note: node-1 runs 2");
+    expect(await rowOf(setting)).toMatchObject({
+      "RUNS IN": "node-1 2, node-3 1, node-4 1, 2 empty",
+      BALANCE: "crowded client",
+    });
   });
 });
 
@@ -623,7 +670,11 @@ describe("a job with its own spread and no policy", () => {
       { allocationId: "alloc-1", goal: "spread", code: "draining", reason: "It waits for node-3." } as const,
     ];
     expect((await explained({ ...UNEVEN, stays })).split("\n")).toEqual([
-      "Job api, group web: it does not use a placement policy.",
+      "Job api, group web:",
+      "Runs in   east 3, north 0, west 1",
+      "Balance   uneven",
+      "IBRL      waits: drain",
+      "Policy    none",
       "",
       "ALLOCATION  NODE    ZONE",
       "alloc-0     node-1  east",
@@ -634,23 +685,23 @@ describe("a job with its own spread and no policy", () => {
       `${what} It waits for node-3.`,
     ]);
     expect((await listed({ ...UNEVEN, stays })).split("\n")).toEqual([
-      "JOB  GROUP  BALANCE",
-      "api  web    uneven",
+      "JOB  GROUP  RUNS IN                  BALANCE  IBRL",
+      "api  web    east 3, north 0, west 1  uneven   waits: drain",
       "",
-      `api: ${what} It waits for node-3.`,
+      "`hypercore cluster explain JOB` has the details.",
     ]);
   });
 
   test.each<Partial<Setting> & { says: string }>([
     {
       job: { Meta: {} },
-      says: `${what} To let IBRL even the group out, add ibrl_rebalance = "true" to the job's meta.`,
+      says: `${what} To let IBRL even the group out, add default/api to --rebalance`,
     },
-    { group: { ...group, Meta: { ibrl_rebalance: "false" } }, says: `${what} ibrl_rebalance is turned off` },
+    { group: { ...group, Meta: { ibrl_rebalance: "false" } }, says: `${what} Rebalancing is turned off` },
     { job: { Meta: { ibrl_rebalance: "dry-run" } }, says: "Dry run: `hypercore cluster faults" },
     { job: { Meta: { ibrl_rebalance: "yes" } }, says: 'Write exactly "true", "dry-run" or "false"' },
-    { onNodes: [1, 2, 3, 4], says: "IBRL rebalances the group if it becomes uneven." },
-    { onNodes: [1, 2, 3, 3], down: [4, 5], says: "IBRL rebalances the group if it becomes uneven." },
+    { onNodes: [1, 2, 3, 4], says: "Balance   even\nIBRL      nothing to do" },
+    { onNodes: [1, 2, 3, 3], down: [4, 5], says: "Balance   even\nIBRL      nothing to do" },
     {
       onNodes: [1, 2, 3, 4],
       group: { ...group, EphemeralDisk: { Sticky: true } },
@@ -666,6 +717,71 @@ describe("a job with its own spread and no policy", () => {
     },
   ])("says $says", async ({ says, ...setting }) => {
     expect(await explained({ ...UNEVEN, ...setting })).toContain(says);
+  });
+
+  const over = (...attributes: string[]) => ({ Spreads: attributes.map((Attribute) => ({ Attribute })) });
+  const shares = (percents: Record<string, number>) => ({
+    Spreads: [
+      {
+        Attribute: "${node.datacenter}",
+        SpreadTarget: Object.entries(percents).map(([Value, Percent]) => ({ Value, Percent })),
+      },
+    ],
+  });
+  const PREFERS_EAST = { Affinities: [{ LTarget: "${node.datacenter}", Operand: "=", RTarget: "east", Weight: 50 }] };
+
+  test.each<Setting & { places: string; balance: string; remedy?: string }>([
+    { onNodes: [1, 3, 4], places: "east 1, north 1, west 1", balance: "even" },
+    { onNodes: [1, 2, 3, 3], down: [4, 5], places: "east 2, west 2", balance: "even" },
+    {
+      onNodes: [1, 2, 1, 3],
+      group: shares({ east: 75, west: 25 }),
+      places: "east 3, north 0, west 1",
+      balance: "even",
+    },
+    { onNodes: [1, 3, 4], group: over(), places: "east 1, north 1, west 1", balance: "no spread" },
+    {
+      onNodes: [1, 2],
+      group: over(),
+      places: "east 2, north 0, west 0",
+      balance: "one zone, no spread",
+      remedy: "add a spread block",
+    },
+    {
+      onNodes: [1, 3, 4],
+      group: over("${meta.rack}"),
+      places: "east 1, north 1, west 1",
+      balance: "spread label missing",
+      remedy: "The spread over ${meta.rack} has no effect",
+    },
+    {
+      onNodes: [1, 2, 3, 4, 5, 1, 2, 3, 4, 5, 1, 2],
+      group: over("${node.datacenter}", "${node.unique.id}"),
+      places: "east 6, north 4, west 2",
+      balance: "uneven",
+    },
+    {
+      // All clients run two allocations, and west has only one client, so a move there would unbalance the clients.
+      onNodes: [1, 2, 3, 4, 5, 1, 2, 3, 4, 5],
+      group: over("${node.datacenter}", "${node.unique.id}"),
+      places: "east 4, north 4, west 2",
+      balance: "spreads conflict",
+      remedy: "would go against another spread",
+    },
+    { onNodes: [1, 2], group: PREFERS_EAST, places: "east 2, north 0, west 0", balance: "held by its rules" },
+    { onNodes: [1, 2], down: [3, 4, 5], places: "east 2", balance: "nowhere to spread", remedy: "ready and eligible" },
+    {
+      onNodes: [1, 2, 3, 3],
+      group: shares({ east: 34, west: 33, south: 33 }),
+      down: [4, 5],
+      places: "east 2, west 2",
+      balance: "nowhere to spread",
+    },
+    { onNodes: [1, 3], group: { Count: 3 }, places: "east 1, north 0, west 1", balance: "incomplete" },
+  ])("on $places is called: $balance", async ({ places, balance, remedy = "", group: own, ...given }) => {
+    const setting = { ...UNEVEN, ...given, group: { ...group, Count: given.onNodes.length, ...own } };
+    expect(await rowOf(setting)).toMatchObject({ "RUNS IN": places, BALANCE: balance });
+    for (const form of [explained, listed]) expect(await form(setting)).toContain(remedy);
   });
 });
 
@@ -688,10 +804,8 @@ describe("a distinct_property constraint", () => {
     { group: where("${meta.rack}", "distinct_property", "5"), limit: "0, below its count of 3" },
     { job: { ...atMost(2), TaskGroups: [web, { Name: "other", Count: 5 }] }, limit: "1, below its count of 3" },
   ])("limits the group to $limit (case %#)", async ({ limit, ...setting }) => {
-    for (const form of [explained, listed]) {
-      const text = await form({ onNodes: [1, 3], failing, ...setting });
-      expect(/distinct_property on \S+ limits the group to ([^.]+)/.exec(text)?.[1]).toBe(limit);
-    }
+    const text = await explained({ onNodes: [1, 3], failing, ...setting });
+    expect(/distinct_property on \S+ limits the group to ([^.]+)/.exec(text)?.[1]).toBe(limit);
   });
 });
 
@@ -706,11 +820,12 @@ describe("a move", () => {
     isStopped: true,
   };
 
-  test("is called a move, but not in the JSON", async () => {
+  test("is called a move, which in the JSON changes only the state", async () => {
     const setting = { onNodes: [1, 2], moves: [move] };
-    expect(await listed(setting)).toContain("  moving\n\napi: An allocation is moving off node-3.");
-    expect(await explained(setting)).not.toContain("unhealthy");
-    expect(jobDocument(await explanationOf(setting))).toEqual(jobDocument(await explanationOf({ onNodes: [1, 2] })));
+    expect(await rowOf(setting)).toMatchObject({ IBRL: "moving" });
+    expect(await explained(setting)).toMatch(/^(?!.*unhealthy).*An allocation is moving off node-3/s);
+    const [atRest] = jobDocument(await explanationOf({ onNodes: [1, 2] })).groups;
+    expect(jobDocument(await explanationOf(setting)).groups).toEqual([{ ...atRest, state: { code: "moving" } }]);
   });
 
   test.each<Setting>([
@@ -718,7 +833,7 @@ describe("a move", () => {
     { onNodes: [1, 2], moves: [{ ...move, namespace: "other" }] },
     { onNodes: [1], moves: [move] },
   ])("hides no other trouble (case %#)", async (setting) => {
-    expect(await listed(setting)).toContain("not now");
+    expect(await rowOf(setting)).toMatchObject({ IBRL: "waits: health" });
   });
 });
 
@@ -743,35 +858,73 @@ describe("RankedJobReader", () => {
   test("lists the clients once for all jobs with the same policy and constraint", async () => {
     const { reader, filters } = scriptedNomad({ onNodes: [5], ...ON_WORKERS });
     await Promise.all(["a", "b", "c"].map((jobId) => reader.read({ namespace: "default", jobId })));
-    expect(filters).toHaveLength(10);
+    expect(filters).toEqual([...new Set(filters)]);
+    expect(filters).toHaveLength(11);
   });
 });
 
 describe("jobOverviewText", () => {
-  test("counts each group's allocations on the best nodes, and gives each reason once", async () => {
-    const named = (jobId: string, setting: Setting) => explanationOf(setting, { namespace: "default", jobId });
-    const jobs = await Promise.all([
-      named("api", { onNodes: [5, 1, 2] }),
-      named("blog", { onNodes: [3, 1, 2], job: { Meta: {} } }),
-      named("cart", { onNodes: [1, 1, 2] }),
-      named("docs", { onNodes: [4, 4, 4], job: { Meta: {} } }),
-      named("encode", { onNodes: [5, 5, 5], ...ON_WORKERS }),
+  const named = (jobId: string, setting: Setting, namespace = "default") =>
+    explanationOf({ ...ZONED, ...setting }, { namespace, jobId });
+  const ZONE_SPREAD = { Affinities: null, Spreads: [{ Attribute: "${node.datacenter}" }] };
+  const KEYED = { Meta: { ibrl_rebalance: "true" } };
+  const withVolume = (name: string) => ({ ...ZONE_SPREAD, Volumes: { [name]: { Type: "host", Source: name } } });
+  const mixedJobs = (inputs: Partial<Setting> = {}) =>
+    Promise.all([
+      named("api", { onNodes: [3, 1, 2], group: SPREAD, ...inputs }),
+      named("blog", { onNodes: [1, 1, 2], group: ZONE_SPREAD, job: { Meta: {} }, ...inputs }),
+      named("cron", { onNodes: [1], group: { ...ZONE_SPREAD, Count: 1 }, job: { Meta: {} }, ...inputs }),
+      named("docs", { onNodes: [1, 3, 4], group: withVolume("pages"), job: KEYED, ...inputs }),
+      named("mail", { onNodes: [1, 1, 2], group: withVolume("spool"), job: KEYED, ...inputs }, "ops"),
+      named("wiki", { onNodes: [1, 3, 4], group: ZONE_SPREAD, job: { Meta: { ibrl_rebalance: "True" } }, ...inputs }),
     ]);
-    expect(jobOverviewText(jobs, PLAIN).split("\n")).toEqual([
-      "JOB     GROUP  POLICY  ON BEST NODES  FOLLOWS",
-      "api     web    fast    2 of 3         yes",
-      "blog    web    fast    2 of 3         no",
-      "cart    web    fast    3 of 3         yes",
-      "docs    web    fast    0 of 3         no",
-      "encode  web    fast    0 of 3         no",
+
+  test("puts the rows that need a person first, gives each remedy once, and counts groups of one", async () => {
+    expect(jobOverviewText(await mixedJobs(), PLAIN).split("\n")).toEqual([
+      "JOB       GROUP  RUNS IN                  BALANCE  POLICY  NEARNESS     IBRL",
+      "ops/mail  web    east 3, north 0, west 0  uneven   -       -            blocked: local data",
+      "docs      web    east 1, north 1, west 1  even     -       -            blocked: local data",
+      'wiki      web    east 1, north 1, west 1  even     -       -            turned off; invalid ibrl_rebalance = "True"',
+      "blog      web    east 3, north 0, west 0  uneven   -       -            not selected",
+      "api       web    east 2, north 0, west 1  even     fast    2 of 3 near  nothing to do",
       "",
-      "api: It can move after 12:05 UTC.",
-      `blog, docs: Running allocations are not moved. The job's meta does not set ibrl_follow_ranks = "true".`,
-      "encode: The best nodes, such as node-1, are ruled out by the job's constraint ${node.class} = worker.",
-      expect.stringMatching(/^docs, encode: Note: All allocations run in one zone or on one client/),
+      "local data: ops/mail and docs",
+      expect.stringMatching(/^ {2}For example, ops\/mail: The data of the host volume "spool" would stay behind/),
       "",
-      "If the ranks do not match the nodes that a job may use, `hypercore cluster explain JOB` prints the commands to fix that.",
+      'invalid ibrl_rebalance = "True": wiki',
+      expect.stringMatching(/^ {2}The key ibrl_rebalance in the job's meta counts as "false"/),
+      "",
+      "uneven: blog",
+      expect.stringMatching(/^ {2}To let IBRL even a job out, add its NAMESPACE/),
+      "",
+      "Not listed: 1 group with a count of 1 or 0.",
+      "`hypercore cluster explain JOB` has the details.",
     ]);
+  });
+
+  test("fits into 80 columns", async () => {
+    const [table = ""] = jobOverviewText(await mixedJobs(), { columns: 80, color: false }).split("\n\n");
+    expect(table.split("\n").filter(({ length }) => length > 80)).toEqual([]);
+    expect(table).not.toContain("…");
+  });
+
+  test("leaves out what IBRL does if it is not installed", async () => {
+    const [, blog] = await mixedJobs({ nodes: [], isLeaderless: true });
+    expect(blog.groups[0]?.state).toBeNull();
+    expect(jobOverviewText([blog], PLAIN).split("\n").slice(0, 2)).toEqual([
+      "JOB   GROUP  RUNS IN                  BALANCE",
+      "blog  web    east 3, north 0, west 0  uneven",
+    ]);
+  });
+
+  test("says why a group with ranks stays on worse nodes", async () => {
+    const jobs = [
+      named("blog", { onNodes: [3, 4, 1], job: { Meta: {} } }),
+      named("encode", { onNodes: [5, 5, 3], ...ON_WORKERS }),
+    ];
+    expect(jobOverviewText(await Promise.all(jobs), PLAIN)).toMatch(
+      /ranks do not fit: encode\n.*ruled out by the job's constraint.*\n\ndoes not follow the ranks: blog\n.*ibrl_follow_ranks/,
+    );
   });
 
   test("gives the runs of a job one row, also if that job is gone", async () => {
@@ -782,15 +935,14 @@ describe("jobOverviewText", () => {
       batch("encode", [], { ParameterizedJob: {} }),
       ...[[1, 2], [3], [4]].map((onNodes, i) => batch(`encode/dispatch-1800000000-0000000${i}`, onNodes)),
     ]);
-    expect(jobOverviewText(jobs, PLAIN).split("\n").slice(1)).toEqual([
-      "backup  web    fast    1 of 1 (1 run)   no",
-      "encode  web    fast    2 of 4 (3 runs)  no",
+    expect(jobOverviewText(jobs, PLAIN).split("\n").slice(1, 4)).toEqual([
+      "backup  web    east 1                   -        fast    1 of 1 on best  not selected",
+      "encode  web    east 2, north 1, west 1  -        fast    2 of 4 on best  not selected",
       "",
-      expect.stringMatching(/^encode: Running allocations are not moved/),
     ]);
   });
 
   test("says that a token can hide jobs, if there are none", () => {
-    expect(jobOverviewText([], PLAIN)).toMatch(/^No job contains the affinity or spread blocks.*NOMAD_TOKEN/);
+    expect(jobOverviewText([], PLAIN)).toMatch(/^Nomad has no service job.*NOMAD_TOKEN/);
   });
 });

@@ -1,3 +1,4 @@
+import { clusterFactsOf } from "../../../../../src/features/steering/explain/job-reader.js";
 import { SharedJobReader } from "../../../../../src/features/steering/explain/shared-job-reader.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -27,6 +28,7 @@ function sidecar(more = {}) {
     userJobs: { clientsOutside: async () => [], unpromotedCanaries: async () => new Map() },
     health: model.health(),
     dependents: model.dependents(),
+    facts: async () => clusterFactsOf([], []),
     clock: model.time,
   });
   return { model, lists, details, read: (jobId = "job-0") => reader.read({ namespace: "default", jobId }) };

@@ -2,7 +2,7 @@ import { keyWarnings } from "../../../../../../src/features/steering/explain/war
 
 type Metas = Partial<Record<"job" | "group" | "task", object>>;
 
-function warningsFor({ job, group, task }: Metas): string[] {
+function warningsFor({ job, group, task }: Metas) {
   const other = { Name: "other", Meta: { ibrl_typo: "true" } };
   return keyWarnings(
     { Meta: job, TaskGroups: [other, { Name: "web", Meta: group, Tasks: [{ Name: "main", Meta: task }] }] },
@@ -28,7 +28,17 @@ describe("keyWarnings", () => {
     [{ group: { ibrl_follow_ranks: "dry-run" } }, `has no effect. Set it to "dry-run" in the job's meta`],
     [{ job: { ibrl_follow_ranks: "dry-run" }, group: { ibrl_follow_ranks: "true" } }, "applies to all of its groups"],
   ])("for %j, says: %s", (metas, warning) => {
-    expect(warningsFor(metas)).toEqual([expect.stringContaining(warning)]);
+    expect(warningsFor(metas)).toMatchObject([{ text: expect.stringContaining(warning) }]);
+  });
+
+  test.each<[Metas, string]>([
+    [{ job: { ibrl_rebalanse: "true" } }, "unknown key ibrl_rebalanse"],
+    [{ job: { ibrl_rebalance: "True" } }, 'invalid ibrl_rebalance = "True"'],
+    [{ group: { ibrl_leave_data: "dry-run" } }, 'invalid ibrl_leave_data = "dry-run"'],
+    [{ group: { ibrl_rebalance: "true" } }, "misplaced ibrl_rebalance"],
+    [{ job: { ibrl_min_healthy: "1" } }, "misplaced ibrl_min_healthy"],
+  ])("sums %j up as: %s", (metas, summary) => {
+    expect(warningsFor(metas)).toMatchObject([{ summary }]);
   });
 
   test.each(["true", "dry-run"])("accepts a group's dry run in a job with %s", (mode) => {

@@ -1,0 +1,117 @@
+/** Makes a group's row from the job that was read and the leader's documents. It does no I/O. */
+import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
+import { jobKey } from "../../../../agents/nomad/job-name.js";
+import { isRebalancing } from "../../planner/goals.js";
+import { isGood } from "../../ranks/rank.js";
+import type { GroupRanking } from "../allowed-nodes.js";
+import { type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
+import { type Balance, type GroupRow, type MoveState, moveStateOf, type Nearness, type Reason } from "./row.js";
+
+/** The parts of a GroupExplanation that the row sums up. */
+interface Explained {
+  copies: readonly {
+    allocationId: string;
+    clientId: string;
+    isCanary: boolean;
+    isOnBestNode: boolean | null;
+    isFarByDesign: boolean;
+  }[];
+  hasOptedIn: boolean;
+  reasonNotSteered: string | null;
+  areRanksCurrent: boolean;
+}
+
+const NO_LEADER = { code: "no-leader", text: "There is no placement leader. `hypercore cluster leader` says why." };
+
+export function rowOf(
+  ranking: GroupRanking,
+  explained: Explained,
+  all: FollowingInputs & { nodes: readonly unknown[] },
+): GroupRow {
+  const { group } = ranking;
+  const copies = new Map(explained.copies.map((one) => [one.allocationId, one]));
+  // A reason not to move nearer is outdated once the allocation is where the spread wants it.
+  const applies = ({ allocationId, goal }: FollowingInputs["stays"][number]) =>
+    copies.has(allocationId) && (isRebalancing(goal) || !copies.get(allocationId)?.isFarByDesign);
+  const inputs = { ...all, stays: all.stays.filter(applies) };
+  const balance = (group.count ?? 0) > 1 ? (group.balance ?? balanceByLeader(ranking, inputs)) : null;
+  const isInstalled = !inputs.isLeaderless || inputs.nodes.length > 0;
+  return {
+    places: group.places ?? [],
+    balance,
+    nearness: ranking.policy === "" ? null : nearnessOf(ranking, explained),
+    state: isInstalled ? stateOf(ranking, explained, inputs, balance) : null,
+  };
+}
+
+/** The leader reports only the groups that it would even out. */
+function balanceByLeader({ job, group }: GroupRanking, { stays, moves = [] }: FollowingInputs): Balance {
+  const ofGroup = moves.filter((move) => jobKey(move) === jobKey(job) && move.group === group.name);
+  return [...stays, ...ofGroup].some(({ goal }) => isRebalancing(goal)) ? "uneven" : "unknown";
+}
+
+/** If no client is outside the target's zone, only the ranks tell the clients apart. */
+function nearnessOf({ group, clients }: GroupRanking, { copies }: Explained): Nearness {
+  const counted = copies.filter(({ isCanary }) => !isCanary);
+  const total = Math.max(counted.length, group.count ?? 0);
+  if (clients.some(({ isFar }) => isFar)) {
+    const near = new Set(clients.filter(({ rank, isFar }) => isGood(rank) && !isFar).map(({ id }) => id));
+    return { to: "target", count: counted.filter(({ clientId }) => near.has(clientId)).length, total };
+  }
+  const isKnown = clients.length > 0 && counted.every(({ isOnBestNode }) => isOnBestNode !== null);
+  return { to: "best", count: isKnown ? counted.filter(({ isOnBestNode }) => isOnBestNode).length : null, total };
+}
+
+function stateOf(
+  ranking: GroupRanking,
+  explained: Explained,
+  inputs: FollowingInputs,
+  balance: Balance | null,
+): MoveState | null {
+  const { job, group, policy } = ranking;
+  const { mode: rebalanceMode, isTurnedOff = false, skipped } = group.rebalancing ?? {};
+  // The key for following is meant for the groups with a policy, unless the job has none.
+  const lacksBlocks = rebalanceMode === undefined && job.groups.every(({ policies }) => policies.length === 0);
+  const follows = explained.hasOptedIn && (policy !== "" || lacksBlocks);
+  const modes = [rebalanceMode, follows ? (group.isDryRun ? DRY_RUN : "true") : undefined] as const;
+  const mode = modes.includes("true") ? "true" : modes.find(Boolean);
+  // Only the leader knows which jobs are selected.
+  if (mode === undefined && inputs.isLeaderless) return null;
+  const state = moveStateOf({
+    mode,
+    balance,
+    isTurnedOff: isTurnedOff || group.obstacleCode === "opted-out",
+    obstacle: obstacleInJob(ranking, follows) ?? obstacleInCluster(ranking, explained, inputs),
+    hold: holdOf(ranking),
+    stays: inputs.stays,
+    isMoving: healthyMoveFrom(job, group, inputs) !== undefined,
+    isPaused: inputs.pauses.length > 0,
+  });
+  return state.code === "not-selected" && skipped ? { ...state, reason: skipped } : state;
+}
+
+function obstacleInJob({ group }: GroupRanking, follows: boolean): Reason | undefined {
+  const [code = "job-file", text] = follows
+    ? [group.obstacleCode, group.reasonNotToFollow]
+    : [group.rebalancing?.obstacleCode, group.rebalancing?.obstacle];
+  return text === undefined ? undefined : { code, text };
+}
+
+function obstacleInCluster(
+  { job, policy }: GroupRanking,
+  { reasonNotSteered, areRanksCurrent, hasOptedIn }: Explained,
+  inputs: FollowingInputs,
+): Reason | undefined {
+  if (inputs.isLeaderless) return NO_LEADER;
+  const permission = permissionIn(job, inputs);
+  const refusal = permission && refusalText(permission);
+  if (refusal) return { code: permission.permission ? "no-permission" : "call-failed", text: refusal };
+  if (policy === "") return undefined;
+  if (hasOptedIn && reasonNotSteered !== null) return { code: "ranks-mismatch", text: reasonNotSteered };
+  return areRanksCurrent ? undefined : { code: "ranks-frozen", text: `The ranks of ${policy} are frozen.` };
+}
+
+function holdOf({ group }: GroupRanking): Reason | undefined {
+  if (group.isDeploying || group.canaries) return { code: "deploying", text: "The job's deployment must end first." };
+  return group.problems.length > 0 ? { code: "unhealthy", text: group.problems.join(" ") } : undefined;
+}
