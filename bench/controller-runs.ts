@@ -4,10 +4,12 @@
  * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--full 1`, other work
  * fills the clients, and faults repeat or last. With `--return 1`, an empty zone returns beside busy clients. With
  * `--rebalance 1`, jobs have their own spreads, a zone returns, and the clients are drained in turn. With `--jobs N`, that many jobs follow a failover, and their starts begin to hang.
+ * `--marks 1` adds marks and a changing selection to any of these.
  */
 import { generateFull, generateReturn } from "../test/harness/controller-runs/full-clients.js";
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
 import { generateManyJobs } from "../test/harness/controller-runs/many-jobs.js";
+import { withMarks } from "../test/harness/controller-runs/marked-runs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
 import { generatePinned } from "../test/harness/controller-runs/pinned-groups.js";
@@ -27,6 +29,7 @@ const FLAGS = {
   rebalance: 0,
   pinned: 0,
   jobs: 0,
+  marks: 0,
 };
 const GENERATORS = {
   turnover: generateTurnover,
@@ -37,7 +40,7 @@ const GENERATORS = {
   pinned: generatePinned,
 };
 
-await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
+await runBench(FLAGS, async ({ first, runs: count, marks, ...kinds }, signal) => {
   if (Object.values(kinds).filter(Boolean).length > 1)
     throw new Error("Choose one of --turnover, --spread, --full, --return, --rebalance, --pinned and --jobs.");
   const { jobs } = kinds;
@@ -48,7 +51,8 @@ await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
   if (count > 1) Error.stackTraceLimit = 0;
   const cpuBefore = process.cpuUsage();
   for (let seed = first; seed < first + count && !signal.aborted; seed += 1) {
-    const { timeline, ...run } = await playScenario(jobs ? generateManyJobs(seed, jobs) : generate(seed));
+    const scenario = jobs ? generateManyJobs(seed, jobs) : generate(seed);
+    const { timeline, ...run } = await playScenario(marks ? withMarks(scenario) : scenario);
     runs.push(run);
     if (count === 1) console.error(timeline.join("\n"));
     else if (seed % 20 === 0) console.error(`At seed ${seed}`);
@@ -72,6 +76,8 @@ await runBench(FLAGS, async ({ first, runs: count, ...kinds }, signal) => {
         value: runs.filter(({ violations }) => violations.some((one) => one.property === property)).length,
       })),
       { figure: "loans", value: sum(runs.map(({ loans }) => loans)) },
+      { figure: "marks", value: sum(runs.map((run) => run.marks.added)) },
+      { figure: "marks that an agent removed", value: sum(runs.map((run) => run.marks.removedByAgents)) },
       { figure: "stops", value: sum(runs.map(({ stops }) => stops)) },
       { figure: "stops whose replacement failed", value: sum(runs.map(({ failedMoves }) => failedMoves)) },
       {

@@ -2,6 +2,7 @@
 import { generateFull, generateFullNearZone, generateReturn } from "../harness/controller-runs/full-clients.js";
 import { generateScenario, type Scenario } from "../harness/controller-runs/generate.js";
 import { generateManyJobs } from "../harness/controller-runs/many-jobs.js";
+import { withMarks } from "../harness/controller-runs/marked-runs.js";
 import { generatePinned } from "../harness/controller-runs/pinned-groups.js";
 import { playScenario, type Run } from "../harness/controller-runs/play.js";
 import { generateRebalanced } from "../harness/controller-runs/rebalanced-jobs.js";
@@ -34,6 +35,11 @@ test.each(SEEDS.slice(0, 60))("two controllers: all properties hold in run %i, w
 
 test.each(SEEDS.slice(0, 40))("two controllers: run %i comes to rest after an outage or drains", async (seed) => {
   expect((await playScenario(generateRebalanced(seed))).violations).toEqual([]);
+});
+
+test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in runs %i, with marks", async (seed) => {
+  for (const generate of [generateScenario, generateRebalanced])
+    expect((await playScenario(withMarks(generate(seed)))).violations).toEqual([]);
 });
 
 test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in run %i, with pinned groups", async (seed) => {

@@ -6,6 +6,7 @@ import { ConsulError } from "../../../src/agents/consul/api.js";
 import { connectConsul, type ConsulConnection } from "../../../src/agents/consul/connect.js";
 import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import type { HttpCall } from "../../../src/agents/http.js";
+import type { CatalogCheck } from "./catalog-marks.js";
 import { zoneOf } from "./generate.js";
 import type { Process } from "./process.js";
 import { registrationsOf } from "./registry.js";
@@ -57,11 +58,14 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
     throwIfUnavailable();
     return respond(world, call);
   });
+  const client = connectConsul(consulSettingsFrom({}), { http });
   return {
-    ...connectConsul(consulSettingsFrom({}), { http }),
+    ...client,
     self: read(async () => ({ hasAcls: true as const, ...(await api.self()) }), false),
     deniedWrites: read(async () => []),
-    mayMark: read(async () => false),
+    mayMark: read(async () => world.scenario.fullSyncIntervalsMs !== undefined),
+    addMarks: write(client.addMarks),
+    removeMark: write(client.removeMark),
     leaderAddress: read(async () => (faults.has("no Consul leader") ? undefined : "127.0.0.1:8300"), false),
     nodes: read(api.nodes),
     members: read(api.members, false),
@@ -77,11 +81,26 @@ export function connectModelConsul(process: Process, onPut: (key: string) => voi
     registerNode: write(async () => {}),
     createSession: write(api.createSession),
     destroySession: write(api.destroySession),
-    acquireLock: write(api.acquireLock),
+    acquireLock: write(async (...call) => {
+      const isWon = await api.acquireLock(...call);
+      process.hasWonLock ||= isWon;
+      return isWon;
+    }),
   };
 }
 
-function respond(world: World, { path }: HttpCall): unknown {
+function respond(world: World, { path, body }: HttpCall): unknown {
+  if (path === "/v1/health/state/critical") return world.marks.checks;
+  if (path === "/v1/catalog/register" || path === "/v1/catalog/deregister") {
+    const { Node, Checks, CheckID } = JSON.parse(String(body)) as {
+      Node: string;
+      Checks?: CatalogCheck[];
+      CheckID: string;
+    };
+    if (Checks === undefined) world.marks.deregister(Node, CheckID);
+    else world.marks.register(Node, Checks);
+    return true;
+  }
   const name = path.slice(path.lastIndexOf("/") + 1);
   if (path === `/v1/catalog/node/${name}`) {
     const services = servicesOn(world, name).map((one) => [one.id, { ID: one.id, Service: one.name }]);
@@ -123,5 +142,6 @@ function nodeChecksJson(world: World, name: string) {
     })),
   );
   const serf = { ...SERF_CHECK, ...(world.faults.isDead(node) && { Status: "critical" }) };
-  return [serf, ...warnings, ...checks].map((check) => ({ Node: name, ...check }));
+  const marks = world.faults.has("hidden checks") ? [] : world.marks.checks.filter(({ Node }) => Node === name);
+  return [serf, ...warnings, ...checks, ...marks].map((check) => ({ Node: name, ...check }));
 }

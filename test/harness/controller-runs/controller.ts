@@ -34,6 +34,11 @@ export class Controller {
     private readonly stateDir: string,
   ) {}
 
+  /** True if the running process has the lock. The session of a killed one can hold it for a while. */
+  get isLeading(): boolean {
+    return this.process?.isRunning === true && this.process.hasWonLock && this.world.leader === this.node;
+  }
+
   /** Starts a process that remembers nothing, unless one is running or the node is dead. */
   start(): void {
     if (this.process?.signal.aborted === false || this.world.faults.isDead(this.node)) return;
@@ -47,6 +52,8 @@ export class Controller {
       IBRL_STATE_DIR: this.stateDir,
       IBRL_NOMAD_POLICIES: world.scenario.turnover ? `${POLICY},${PRICE_POLICY}` : POLICY,
       IBRL_NOMAD_ELIGIBILITY: world.scenario.eligibility,
+      IBRL_REBALANCE: world.selection.include.join(","),
+      IBRL_REBALANCE_EXCEPT: world.selection.except.join(","),
     };
     const settings = resolveControllerSettings({ flags: {}, env, hostname: process.name, isRoot: false });
     const runtime = runtimeOf(process);

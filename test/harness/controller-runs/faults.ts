@@ -5,11 +5,18 @@
 import { pick, type Random, seededRandom, shuffled } from "../seeded-random.js";
 import type { Victim } from "./active-faults.js";
 import type { Controller } from "./controller.js";
-import { type Fault, MAX_COUNT, MINUTE_MS } from "./generate.js";
+import { between, type Fault, MAX_COUNT, MINUTE_MS } from "./generate.js";
 import type { ModelGroup } from "./model-nomad.js";
 import type { World } from "./world.js";
 
 const DATABASE_FAILOVER_MS = 31_000;
+const TROUBLE_AFTER_MARKS = [
+  "killed leader",
+  "paused leader",
+  "operator's pause",
+  "failing checks",
+  "deployment",
+] as const;
 
 interface Effect {
   victims?: readonly Victim[];
@@ -100,6 +107,32 @@ function apply(
       // The controller must be back by the end of the fault.
       world.time.after(forMs - MINUTE_MS, () => (world.afterStop = undefined));
       return {};
+    case "trouble after marks":
+      world.marks.afterMark = () => {
+        const afterMs = between(0, 19_000, random);
+        const trouble = {
+          kind: pick(TROUBLE_AFTER_MARKS, random),
+          forMs: MINUTE_MS,
+          seed: Math.floor(2 ** 32 * random()),
+        };
+        const begin = () => beginFault({ atMs: world.timeline.nowMs, ...trouble }, world, controllers);
+        if (random() < 0.6) world.time.after(afterMs, begin);
+      };
+      // The last trouble must be over by the end of the fault.
+      world.time.after(forMs - 2 * MINUTE_MS, () => (world.marks.afterMark = undefined));
+      return {};
+    case "job left out of the selection":
+    case "job excepted from the selection": {
+      // An install changes the selection by replacing the controllers.
+      const restart = () => {
+        for (const controller of controllers.filter(({ process }) => process?.signal.aborted === false)) {
+          controller.process?.kill();
+          controller.start();
+        }
+      };
+      world.time.after(0, restart);
+      return { victims: [group.spec.job], text: group.spec.job.id, undo: restart };
+    }
     case "warnings near the database":
       return { victims: world.zoneAround(world.database) };
     case "operator's pause":

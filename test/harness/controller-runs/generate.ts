@@ -19,8 +19,10 @@ export interface JobSpec {
   namespace: string;
   followsRanks: boolean;
   leavesBadHosts: boolean;
-  /** True if the job has ibrl_rebalance. */
+  /** True if the job has ibrl_rebalance, or is selected. */
   rebalances?: boolean;
+  /** True if --rebalance selects the job, which then has no ibrl_rebalance. */
+  isSelected?: boolean;
 }
 
 export interface GroupSpec {
@@ -43,6 +45,8 @@ export interface GroupSpec {
   ownSpread?: "zone" | "client";
   /** True if the user has pasted the spread only after the first placement. */
   startsGathered?: boolean;
+  /** The delay of each task. By default, it is just above zero. The model's tasks end at once either way. */
+  shutdownDelayMs?: number;
   checks: "consul" | "nomad" | "none";
   /** The block that declares the service. With `poststart`, the main task has that hook, and no `sidecar`. */
   serviceIn: "group" | "task" | "poststart";
@@ -95,7 +99,12 @@ const FAULT_KINDS = [
 /** With these faults, Nomad calls a replacement healthy although it does not serve. */
 const HIDDEN_FAULTS = ["new allocations fail ignored checks", "warnings near the database"] as const;
 type ZoneFault = "dead zone" | "dead node" | "slow node" | "missing database" | "nothing starts far away";
-export type FaultKind = (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number] | ZoneFault | "leader killed in a move";
+type MarkFault = "trouble after marks" | "job left out of the selection" | "job excepted from the selection";
+export type FaultKind =
+  | (typeof FAULT_KINDS | typeof HIDDEN_FAULTS)[number]
+  | ZoneFault
+  | MarkFault
+  | "leader killed in a move";
 
 export interface Fault {
   kind: FaultKind;
@@ -123,6 +132,8 @@ export interface Scenario extends SchedulerConfig {
   /** Nothing begins or ends after this time. */
   quietAtMs: number;
   turnover?: Turnover;
+  /** How often each node's agent removes the marks, if at all. Without the list, the controllers' token may not mark. */
+  fullSyncIntervalsMs?: readonly (number | undefined)[];
 }
 
 export const zoneOf = (node: number, zoneCount = 2): number => node % zoneCount;

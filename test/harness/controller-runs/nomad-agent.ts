@@ -170,10 +170,13 @@ class NomadRequest {
     const { namespace = "default", prefix = "", filter } = this.call.query ?? {};
     // No update fails in the model, so no job can be stuck.
     if (filter?.startsWith("Stable == false")) return [];
-    const tests = filter ? filter.split(" and ").map(parseCondition) : [];
+    // The filter of a selection has the form `KEYS or (A and B)`.
+    const alternatives = (filter ? filter.split(/ or \((Type == .*)\)$/, 2) : []).map((one) =>
+      one.split(" and ").map(parseCondition),
+    );
     return entries
       .filter(({ ID, Namespace }) => ID.startsWith(prefix) && (namespace === "*" || namespace === Namespace))
-      .filter((entry) => tests.every((test) => test(entry)));
+      .filter((entry) => !filter || alternatives.some((tests) => tests.every((test) => test(entry))));
   }
 
   #job(id: string): JobSpec {

@@ -7,7 +7,7 @@ import { type ModelClient, type ModelGroup, type ModelNomad, POLICY, UPDATE_DEAD
 import { CHECK_NAME } from "./registry.js";
 
 const NS_PER_MS = 1e6;
-/** A group with services follows only with a delay. This one is shorter than a step of the model. */
+/** Without marks, a group with services follows only with a delay. This one is shorter than a step of the model. */
 const SHUTDOWN_DELAY_MS = 1;
 
 const timestamp = (atMs = -Infinity) => (atMs === -Infinity ? null : new Date(NOW_MS + atMs).toISOString());
@@ -67,7 +67,7 @@ export function listedJobJson(spec: JobSpec, nomad: ModelNomad) {
     Stop: false,
     Meta: {
       ...(spec.followsRanks && { ibrl_follow_ranks: "true" }),
-      ...(spec.rebalances && { ibrl_rebalance: "true" }),
+      ...(spec.rebalances && !spec.isSelected && { ibrl_rebalance: "true" }),
       ...(spec.leavesBadHosts && { ibrl_leave_bad_hosts: "true" }),
     },
   };
@@ -125,7 +125,7 @@ function groupJson({ spec, count }: ModelGroup) {
     Config: { command: Name },
     Lifecycle,
     Services,
-    ShutdownDelay: SHUTDOWN_DELAY_MS * NS_PER_MS,
+    ShutdownDelay: (spec.shutdownDelayMs ?? SHUTDOWN_DELAY_MS) * NS_PER_MS,
   });
   const hook = spec.serviceIn === "poststart" ? { Hook: "poststart", Sidecar: false } : null;
   const strategy = (minHealthyTimeMs: number, deadlineMs: number) => ({

@@ -29,6 +29,7 @@ export async function playScenario(scenario: Scenario) {
   const loans = autoscaler && new Loans(world, autoscaler);
   const judge = new Judge(world, loans);
   world.onStop = (allocation) => judge.judgeStop(allocation);
+  world.marks.onMark = (allocation) => judge.judgeMark(allocation);
   world.onFailedReplacement = (jobId) => judge.judgeFailure(jobId);
   const directory = mkdtempSync(join(tmpdir(), "controller-run-"));
   const controllers = [0, 1].map((node) => new Controller(world, node, join(directory, String(node))));
@@ -36,7 +37,7 @@ export async function playScenario(scenario: Scenario) {
     await autoscaler?.start();
     if (scenario.zones?.areClose) await world.storeNearPolicy();
     schedule(world, controllers);
-    startTicking(world, judge);
+    startTicking(world, judge, controllers);
     for (const controller of controllers) controller.start();
     await pass(world, scenario.quietAtMs);
     const recovery = new Recovery(world);
@@ -47,6 +48,7 @@ export async function playScenario(scenario: Scenario) {
       timeline: world.timeline.lines,
       stops: judge.stops.length,
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
+      marks: world.marks.counts,
       loans: loans?.borrowers.size ?? 0,
       crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],
       stopsOffPoorClients: judge.holdingBack.stopsOffPoorClients(),
@@ -73,12 +75,13 @@ function schedule(world: World, controllers: readonly Controller[]): void {
   for (const { atMs, node } of failovers) time.after(atMs, () => world.failOver(node));
 }
 
-function startTicking(world: World, judge: Judge): void {
+function startTicking(world: World, judge: Judge, controllers: readonly Controller[]): void {
   let lastState = "";
   const tick = () => {
     world.advance();
     judge.observe();
     const { nomad, leader } = world;
+    judge.observeMarks(controllers[leader ?? -1]?.isLeading === true);
     const ranks = nomad.clients
       .map(
         ({ index, meta }) =>
@@ -101,6 +104,7 @@ async function awaitRecovery(world: World, judge: Judge, recovery: Recovery): Pr
     const open = await recovery.unrecovered();
     // A cluster has come to rest only if nothing is stopped either.
     if (judge.stops.length > stops) open.push("allocations are still being stopped");
+    if (world.marks.checks.length > 0) open.push("an instance is out of rotation");
     stops = judge.stops.length;
     if (open.length > 0) recoveryMs = passedMs + RECOVERY_CHECK_INTERVAL_MS;
     if (recoveryMs > recovery.limitMs) {

@@ -16,6 +16,7 @@ const IDLE_AFTER_FAULTS = { afterMs: 60_000, stepMs: 45_000 };
 export class Process {
   readonly name: string;
   readonly clock: Clock;
+  hasWonLock = false;
   readonly #exit = new AbortController();
   #pausedUntilMs = 0;
 
@@ -36,6 +37,10 @@ export class Process {
   /** The signal aborts when the process is killed. The agents must ignore its calls from then on. */
   get signal(): AbortSignal {
     return this.#exit.signal;
+  }
+
+  get isRunning(): boolean {
+    return !this.signal.aborted && this.clock.monoMs() >= this.#pausedUntilMs;
   }
 
   kill(): void {
@@ -79,7 +84,7 @@ export class Process {
 
   #withSlack(ms: number): number {
     const { nowMs, lastEventAtMs } = this.world.timeline;
-    if (nowMs - lastEventAtMs < IDLE.afterMs) return ms;
+    if (nowMs - lastEventAtMs < IDLE.afterMs || this.world.marks.checks.length > 0) return ms;
     const isLong = this.world.areFaultsOver && nowMs - lastEventAtMs >= IDLE_AFTER_FAULTS.afterMs;
     const { stepMs } = isLong ? IDLE_AFTER_FAULTS : IDLE;
     return Math.ceil((nowMs + ms) / stepMs) * stepMs - nowMs;

@@ -13,7 +13,8 @@ import { NOW_MS } from "../records.js";
 import { VirtualTime } from "../virtual-time.js";
 import { ActiveFaults } from "./active-faults.js";
 import type { Allocation } from "./allocation.js";
-import { MINUTE_MS, type Scenario, zoneOf } from "./generate.js";
+import { CatalogMarks } from "./catalog-marks.js";
+import { type JobSpec, MINUTE_MS, type Scenario, zoneOf } from "./generate.js";
 import { ModelNomad, POLICY } from "./model-nomad.js";
 import { Timeline } from "./timeline.js";
 
@@ -25,6 +26,7 @@ export class World {
   readonly time = new VirtualTime(NOW_MS);
   readonly timeline = new Timeline(this.time);
   readonly faults = new ActiveFaults();
+  readonly marks = new CatalogMarks(this);
   readonly cache = new ClusterCache();
   readonly consul: ModelConsul;
   readonly nomad: ModelNomad;
@@ -65,6 +67,18 @@ export class World {
     const value = this.consul.storedValue(ledgerKey("dc1"));
     const goal = value && parseLedger(ledgerKey("dc1"), value).move?.goal;
     return goal === "spread" || goal === "crowding";
+  }
+
+  /** The entries of --rebalance and --rebalance-except. Only its exact name selects a job that has a group without a check. */
+  get selection(): { include: string[]; except: string[] } {
+    const { scenario, faults } = this;
+    const jobs = [...new Set(scenario.groups.map(({ job }) => job))];
+    const hasChecks = (job: JobSpec) => scenario.groups.every((one) => one.job !== job || one.checks !== "none");
+    const entryOf = (job: JobSpec) => `${hasChecks(job) ? "*" : job.namespace}/${job.id}`;
+    return {
+      include: jobs.filter((job) => job.isSelected && !faults.has("job left out of the selection", job)).map(entryOf),
+      except: jobs.filter((job) => faults.has("job excepted from the selection", job)).map(entryOf),
+    };
   }
 
   get hasDatabase(): boolean {
@@ -130,6 +144,7 @@ export class World {
   advance(): void {
     const { faults } = this;
     this.nomad.advance();
+    this.marks.advance();
     const canWrite = !faults.has("refused writes") && !faults.has("no Consul leader");
     if (canWrite && !this.areFaultsOver) this.consul.expireSessions();
     this.#network.hosts.forEach(({ isLossy = false }, node) => {

@@ -9,6 +9,7 @@ import { FailingClients } from "./failing-clients.js";
 import { falseFailure, harmViolation, openMoves } from "./harm.js";
 import { HoldingBack } from "./holding-back.js";
 import type { Loans } from "./loans.js";
+import { Marks } from "./marks.js";
 import { OneAtATime } from "./one-at-a-time.js";
 import { Rebalancing } from "./rebalancing.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
@@ -22,6 +23,7 @@ export const PROPERTIES = [
   "sides",
   "holding back",
   "rebalancing",
+  "marks",
 ] as const;
 
 interface Violation {
@@ -42,6 +44,7 @@ export class Judge {
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
   readonly #oneAtATime: OneAtATime;
+  readonly #marks: Marks;
 
   constructor(
     private readonly world: World,
@@ -50,6 +53,7 @@ export class Judge {
     this.#failingClients = new FailingClients(world);
     this.#safety = new Safety(world);
     this.#oneAtATime = new OneAtATime(world);
+    this.#marks = new Marks(world);
     this.rebalancing = new Rebalancing(world);
     this.holdingBack = new HoldingBack(world);
     this.sides = world.scenario.zones && new Sides(world, this.holdingBack);
@@ -71,6 +75,15 @@ export class Judge {
     }
   }
 
+  /** Call this once a second. `hasLeader` is true if the process that holds the lock is running. */
+  observeMarks(hasLeader: boolean): void {
+    this.report("marks", this.#marks.observe(hasLeader));
+  }
+
+  judgeMark(allocation: Allocation): void {
+    this.report("marks", this.#marks.markViolation(allocation));
+  }
+
   judgeStop(allocation: Allocation): void {
     const { world, stops } = this;
     const atMs = world.timeline.nowMs;
@@ -78,6 +91,7 @@ export class Judge {
     const stop = { allocation, atMs, isForRank };
     this.report("safety", this.#safety.violation(stop, stops));
     this.report("safety", this.#oneAtATime.violation(stop));
+    this.report("marks", this.#marks.stopViolation(stop));
     this.report("bounded harm", harmViolation(stop, stops, world));
     if (!world.isRebalancing) this.report("borrowed ranks", this.loans?.stopViolation(stop));
     if (world.isRebalancing) this.report("rebalancing", this.rebalancing.violation(stop));

@@ -53,8 +53,17 @@ export class Rebalancing {
   }
 
   #wrong({ allocation, atMs }: Stop): string | undefined {
-    const { nomad } = this.world;
+    const { nomad, faults } = this.world;
     const group = nomad.groupOf(allocation);
+    const { job } = group.spec;
+    if (faults.has("job excepted from the selection", job)) return "although its job is excepted";
+    // A job that follows its ranks is also rebalanced without the selection.
+    if (
+      job.isSelected &&
+      faults.has("job left out of the selection", job) &&
+      (!job.followsRanks || group.spec.hasNoPolicy)
+    )
+      return "although its job is not selected";
     if (atMs - this.#drainedAtMs < CALM_MS - UNNOTICED_MS) return "during a drain, or just after one";
     const isGuarded = (client: number) =>
       group.spec.hasGuard && !group.spec.hasNoPolicy && nomad.rankOf(client) === POOR_RANK;
