@@ -5,7 +5,6 @@
  */
 import { once } from "node:events";
 import { connect } from "node:net";
-import type { Environment } from "../../agents/settings.js";
 import { ApiError, apiErrorMessage } from "../../api/messages/api-error.js";
 import { parseHostAndPort } from "../../base/node/setting-text.js";
 import { devClusterRefusal, devClusterWarning, isOwnDevCluster, reachesDevCluster } from "./flags/dev-cluster.js";
@@ -32,13 +31,14 @@ export interface CommandNeeds {
 type Rules = Pick<SourceFlags, "approveCall" | "fallsBackToConsul" | "usesConsulIfRefused">;
 
 /** Returns the functions that complete the command's flags. They reject with ApiError or UsageError. */
-export function defaultSidecarRules(flags: SourceFlags, needs: CommandNeeds, env: Environment = process.env): Rules {
+export function defaultSidecarRules(flags: SourceFlags, needs: CommandNeeds, findRole = findHostRole): Rules {
+  const { env } = process;
   const address = flags["grpc-addr"];
   const hasConsulFlag = needs.usesConsul !== "never";
   const hasConsulVariable = CONSUL_VARIABLES.some((name) => env[name]);
 
   const situation = memoized(async () => {
-    const role = await findHostRole(env);
+    const role = await findRole(env);
     if (role === "node" || role === "unknown" || !(await isOwnDevCluster(flags))) return role;
     if (needs.changesCluster) throw devClusterRefusal(address, hasConsulFlag);
     return "dev-cluster";

@@ -1,5 +1,6 @@
 /** Tells a node of the cluster from a workstation, by where the Consul agent at CONSUL_HTTP_ADDR runs. */
 import { lookup } from "node:dns/promises";
+import { existsSync, readFileSync } from "node:fs";
 import type { AgentError } from "../../agents/agent-error.js";
 import type { AgentSelf } from "../../agents/consul/api.js";
 import type { Environment } from "../../agents/settings.js";
@@ -7,6 +8,8 @@ import { staysOnThisHost } from "../../sidecar/self/agent-faults/addresses.js";
 import { agentHostOf, isOtherHost } from "./other-host.js";
 
 const AGENT_TIMEOUT_MS = 2_000;
+const GOSSIP_PORT = 8_301;
+const MAX_SYSTEM_UID = 999;
 
 /**
  * A `workstation` has its Consul on another host, also behind a tunnel. A `nomad-workstation` has no Consul, and its
@@ -14,18 +17,37 @@ const AGENT_TIMEOUT_MS = 2_000;
  */
 export type HostRole = "node" | "workstation" | "nomad-workstation" | "unknown";
 
-/** Never rejects. */
-export async function findHostRole(env: Environment): Promise<HostRole> {
+/** Never rejects. `readSockets` returns Linux's tables of UDP sockets. */
+export async function findHostRole(env: Environment, readSockets = readUdpSockets): Promise<HostRole> {
   if (await resolvesToOtherHost(agentHostOf(env, "CONSUL_HTTP_ADDR"))) return "workstation";
   try {
     return (await runsHere(await readAgent(env))) ? "node" : "workstation";
   } catch (error) {
-    const { errno = "", permission = "" } = (error as Partial<AgentError>).fields ?? {};
-    // An agent that refuses the token still gives its node name, which is the host's name by default.
-    const [, nodeName] = /^agent:read on "(.+)"$/.exec(permission) ?? [];
-    if (nodeName !== undefined && !isOtherHost(nodeName)) return "node";
-    const lacksConsul = ["ECONNREFUSED", "ENOENT"].includes(errno);
+    // A node's user often has only a Nomad token, so that Consul refuses to describe its agent.
+    if (hasGossipSocket(readSockets())) return "node";
+    const lacksConsul = ["ECONNREFUSED", "ENOENT"].includes((error as Partial<AgentError>).fields?.errno ?? "");
     return lacksConsul && (await resolvesToOtherHost(agentHostOf(env, "NOMAD_ADDR"))) ? "nomad-workstation" : "unknown";
+  }
+}
+
+/** No tunnel opens Consul's gossip port. Another user could, so the owner must be a system account or the caller. */
+function hasGossipSocket(table: string): boolean {
+  return table.split("\n").some((line) => {
+    const { 1: local = "", 7: uid } = line.trim().split(/\s+/);
+    const isTrusted = Number(uid) <= MAX_SYSTEM_UID || Number(uid) === process.getuid?.();
+    return isTrusted && Number.parseInt(local.slice(-4), 16) === GOSSIP_PORT;
+  });
+}
+
+function readUdpSockets(): string {
+  try {
+    return ["udp", "udp6"]
+      .map((name) => `/proc/net/${name}`)
+      .filter(existsSync)
+      .map((path) => readFileSync(path, "utf8"))
+      .join("");
+  } catch {
+    return "";
   }
 }
 

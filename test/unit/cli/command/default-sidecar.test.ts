@@ -8,17 +8,14 @@ import { jest } from "@jest/globals";
 import { type Config, Flags } from "@oclif/core";
 import type { Credentials } from "../../../../src/api/guard/caller.js";
 import { GrpcApi } from "../../../../src/api/server/grpc-server.js";
+import { defaultSidecarRules } from "../../../../src/cli/command/default-sidecar.js";
 import { type SourceFlags, sourceFlags } from "../../../../src/cli/command/flags/flags.js";
+import type { HostRole } from "../../../../src/cli/command/host-role.js";
 import { PlainCommand } from "../../../../src/cli/command/plain-command.js";
 import { withSource } from "../../../../src/cli/sources/source.js";
 import { DEV_FOLDER_PREFIX, RunFolder } from "../../../../src/dev/run-folder.js";
 import { grpcOptions } from "../../../harness/api-options.js";
-import {
-  type Behaviour,
-  MisbehavingServer,
-  respondWithJson,
-  respondWithText,
-} from "../../../harness/misbehaving-server.js";
+import { type Behaviour, MisbehavingServer, respondWithJson } from "../../../harness/misbehaving-server.js";
 import { someGuard } from "../../../harness/some-guard.js";
 
 const NOMAD_TOKEN = "7c1d9e42-55aa-4b0e-9f31-0d6e8a2b4c77";
@@ -35,8 +32,6 @@ const agent = (name: string, address: string, bindAddress = "0.0.0.0") =>
       Stats: { serf_lan: { intent_queue: "0", event_queue: "0", query_queue: "0", members: "3", left: "0" } },
     }),
   );
-const refusingAgent = (name: string) =>
-  respondWithText(403, `Permission denied: anonymous token lacks permission 'agent:read' on "${name}".`);
 
 let address: string;
 let sidecar: GrpcApi;
@@ -71,6 +66,8 @@ interface Setup {
   variables?: Record<string, string>;
   argv?: string[];
   isPolicyCommand?: boolean;
+  /** A role that depends on the test machine's sockets is given. host-role.test.ts tests how it is found. */
+  role?: HostRole;
 }
 
 async function parse({ agent, variables, argv = [], isPolicyCommand = false }: Setup): Promise<SourceFlags> {
@@ -97,7 +94,15 @@ async function parse({ agent, variables, argv = [], isPolicyCommand = false }: S
 
 /** Returns the kind of source that the command chooses, after reading it if it is the sidecar, or else the error. */
 async function read(setup: Setup): Promise<string> {
-  return withSource(await parse(setup), async (source) => {
+  const flags = await parse(setup);
+  const { role } = setup;
+  const needs = { usesConsul: "automatic", acceptsLocalAgent: false, changesCluster: false, taskAdvice: "" } as const;
+  if (role !== undefined)
+    Object.assign(
+      flags,
+      defaultSidecarRules(flags, needs, async () => role),
+    );
+  return withSource(flags, async (source) => {
     if (source.endpoint.kind === "sidecar") await source.read(new AbortController().signal, () => {});
     return source.endpoint.kind;
   }).catch((error: Error) => error.message);
@@ -130,8 +135,7 @@ describe("defaultSidecarRules", () => {
   });
 
   test("without Consul, and with Nomad on another host, calls nothing and says what to name", async () => {
-    const variables = { CONSUL_HTTP_ADDR: CLOSED_PORT, NOMAD_ADDR: `http://${FAR_ADDRESS}:4646` };
-    expect(await read({ variables })).toMatch(/--grpc-addr[^]*set CONSUL_HTTP_ADDR/);
+    expect(await read({ role: "nomad-workstation" })).toMatch(/--grpc-addr[^]*set CONSUL_HTTP_ADDR/);
     expect(calls).toBe(0);
   });
 
@@ -146,19 +150,13 @@ describe("defaultSidecarRules", () => {
     ["has an address of this host", { agent: agent("vault-3", "127.0.0.9") }],
     ["is behind NAT, and has this host's name", { agent: agent(hostname(), FAR_ADDRESS) }],
     ["is behind NAT, and binds an address of this host", { agent: agent("vault-3", FAR_ADDRESS, "127.0.0.9") }],
-    ["refuses the token, but has this host's name", { agent: refusingAgent(hostname()) }],
     ["is here, but Nomad is not", { agent: agent("vault-3", "127.0.0.9"), variables: { NOMAD_ADDR: FAR_ADDRESS } }],
   ])("if the agent %s, sends the token to the sidecar", async (_, setup) => {
     expect([await read(setup), tokens, stderr]).toEqual(["sidecar", [NOMAD_TOKEN], ""]);
   });
 
-  test.each<[string, Setup]>([
-    ["is down, or its tunnel is", { variables: { CONSUL_HTTP_ADDR: CLOSED_PORT } }],
-    ["refuses the token, and has another name", { agent: refusingAgent("vault-3") }],
-    ["does not know the token", { agent: respondWithText(403, "ACL not found") }],
-    ["has an invalid address", { variables: { CONSUL_HTTP_ADDR: "not an address" } }],
-  ])("if the agent %s, reads the sidecar without the token, and says so", async (_, setup) => {
-    expect([await read(setup), tokens]).toEqual(["sidecar", [undefined]]);
+  test("if the host's role is unknown, reads the sidecar without the token, and says so", async () => {
+    expect([await read({ role: "unknown" }), tokens]).toEqual(["sidecar", [undefined]]);
     expect(stderr).toContain(`To send it, add --grpc-addr ${address}.`);
   });
 
