@@ -112,7 +112,6 @@ function describeLinePosition(text: string, at: number): string {
 /** Each rule matches the text before and after a syntax error and gives its likely cause. The first match wins. */
 const SYNTAX_HINTS: readonly [before: RegExp, after: RegExp, fault: string][] = [
   [/^\s*$/, /^$/, "is empty"],
-  [/^\s*[[{]?$/, /^\0/, "this is UTF-16 without a byte order mark. Save it as UTF-8"],
   [/(?:)/, /^```/, "this is a mark of Markdown. Delete this line"],
   [/^\s*$/, /^(?:#.*[\r\n]\s*)*(?:export )?[A-Z][A-Z\d_]*=/, "this is an environment file. Write it as JSON"],
   [/^\s*$/, /^(?:(?:#|\/\/).*[\r\n]\s*)*[\w$.-]+ *("[^"]*" *)*[={]/, "this is HCL. Write it as JSON"],
@@ -146,8 +145,12 @@ function createSyntaxError(text: string, at: number): JsonError {
 
 /** Decodes UTF-8, or the encoding that a byte order mark names, and drops the mark. Throws JsonError. */
 export function decodeText(bytes: Uint8Array): string {
+  const encoding = getBOMEncoding(bytes);
+  // A text begins with ASCII, which has a zero byte in UTF-16.
+  if (encoding === null && bytes.subarray(0, 2).includes(0))
+    throw new JsonError("", "is UTF-16 without a byte order mark. Save it as UTF-8");
   try {
-    return new TextDecoder(getBOMEncoding(bytes) ?? "utf-8", { fatal: true }).decode(bytes);
+    return new TextDecoder(encoding ?? "utf-8", { fatal: true }).decode(bytes);
   } catch {
     throw new JsonError("", "is not a text in UTF-8 or UTF-16. Save it as UTF-8");
   }

@@ -91,8 +91,8 @@ describe("readJson", () => {
     [" \n", "is empty"],
     ['{"a": {"b": 1},\n "\\u0061": 2}', 'line 2: "a" is there twice. Join the two, or delete one'],
     ["[".repeat(1_000_000), "line 1: there are more than 100 brackets inside each other"],
-    [utf16('{"a":1}', ""), "line 1: this is UTF-16 without a byte order mark. Save it as UTF-8"],
-    [utf16("[]", "").swap16(), "line 1: this is UTF-16 without a byte order mark. Save it as UTF-8"],
+    [utf16('{"a":1}', ""), "is UTF-16 without a byte order mark. Save it as UTF-8"],
+    [utf16("[]", "").swap16(), "is UTF-16 without a byte order mark. Save it as UTF-8"],
     [Buffer.from([0x7b, 0xff, 0x7d]), "is not a text in UTF-8 or UTF-16. Save it as UTF-8"],
   ])("rejects %j with the line and the likely cause", (text, message) => {
     expect(fault(text)).toBe(message);

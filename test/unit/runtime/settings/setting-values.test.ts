@@ -207,6 +207,18 @@ describe("consulSettingsFrom, callerTokens and TokenSource: tokens", () => {
     expect(() => callerTokens({ "api-token-file": writeTokenFile("\n") }, {})).toThrow("must contain one token");
   });
 
+  test.each([
+    ["little-endian", Buffer.from("hunter2\r\n", "utf16le")],
+    ["big-endian", Buffer.from("hunter2\r\n", "utf16le").swap16()],
+  ])("names the encoding of a token or URL file in %s UTF-16 without a byte order mark", (_, bytes) => {
+    writeFileSync("secret", bytes);
+    const hint = /secret: is UTF-16 without a byte order mark\. Save it as UTF-8$/;
+    expect(() => callerTokens({ "api-token-file": "secret" }, {})).toThrow(hint);
+    expect(() =>
+      resolveSettings({ flags: { "notify-url-file": "secret" }, env: {}, hostname: "", isRoot: false }),
+    ).toThrow(hint);
+  });
+
   test("makes a command reject a token file with two lines, without printing either", async () => {
     writeFileSync("policy.json", '{"version": 2, "name": "near", "mode": "enforce"}');
     const args = ["policy", "put", "policy.json", "--api-token-file", writeTokenFile("hunter2\nhunter3\n"), "--json"];
