@@ -115,7 +115,8 @@ class ConsulSecurity implements ClusterSecurity {
       },
       access: async (url, options) =>
         fetchOverTls({ ca: await read(isServer ? ca : this.#allCasFile), ...identity })(url, options),
-      sidecarEnv: this.#clientEnvironment(this.tokenFile(node)),
+      // The same tests run without ACLs, and read the sidecars without a credential.
+      sidecarEnv: { ...this.#clientEnvironment(this.tokenFile(node)), IBRL_PRIVATE_READS: "false" },
       nomadConsul: {
         ssl: true,
         ca_file: this.#allCasFile,

@@ -148,6 +148,9 @@ test(
     two.env["CONSUL_HTTP_TOKEN_FILE"] = tokenFile;
     await two.sidecar.restart();
     await eventually(expectHealthy, WITHIN);
+    // Only the sidecar that has a token keeps its reads private.
+    expect(await get(two, "http://127.0.0.1:8001/list")).toContain("the request has no credential");
+    expect(await get(one, "http://127.0.0.1:8001/list")).toContain('"states"');
     await useNewToken();
     await two.exec(
       "curl",

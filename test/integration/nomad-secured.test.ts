@@ -240,6 +240,23 @@ test(
 );
 
 test(
+  "mayListAllJobs: needs a rule for every namespace if the sidecar's own token sees none",
+  async () => {
+    const sidecarToken = await tokenFor("nodes-only", 'node { policy = "read" }');
+    const nomadOfSidecar = connectNomad(nomadSettingsFrom({ ...tls, NOMAD_TOKEN: sidecarToken }));
+    const create = ["acl", "token", "create", "-json", "-policy=never-written"];
+    const callers = [
+      secretOf(await nomad({ NOMAD_TOKEN: managementToken }, ...create)),
+      await tokenFor("one-namespace", 'namespace "default" { capabilities = ["list-jobs"] }'),
+      await tokenFor("all-namespaces", 'namespace "*" { capabilities = ["list-jobs"] }'),
+    ];
+    const admitted = await Promise.all(callers.map((token) => nomadOfSidecar.mayListAllJobs(token)));
+    expect(admitted).toEqual([false, false, true]);
+  },
+  WAIT_TIMEOUT_MS,
+);
+
+test(
   "nomad-placer.hcl: allows planning, registering, watching and stopping jobs in its namespace, and in no other",
   async () => {
     const management = { NOMAD_TOKEN: managementToken };

@@ -133,7 +133,7 @@ beforeAll(async () => {
   reused.flags.push("--traffic-meter=nft");
   for (const host of lab.hosts) {
     Object.assign(host.env, { CONSUL_HTTP_TOKEN: SHARED, HOME: join(folder.path, host.name) });
-    host.flags.push(`--operator-key=${operatorKey}`, "--publish-interval-min=10s");
+    host.flags.push(`--operator-key=${operatorKey}`, "--publish-interval-min=10s", "--no-private-reads");
     if (host !== reader) Object.assign(host, { project: released, flags: [...host.flags, "--no-incidents"] });
     await host.agent.waitReady();
     await host.sidecar.start();

@@ -8,6 +8,7 @@ import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import type { NodeView, DependencyOutage } from "../../beacon/trust/node-view.js";
 import { withPeerMeasurements } from "../../beacon/quality/peer-measurements.js";
 import { cluster, ibrl } from "../../proto/messages.js";
+import { systemClock } from "../../runtime/clock.js";
 import { ApiError } from "../messages/api-error.js";
 import { ClusterServiceDefinition, EventsDefinition } from "../messages/service-definition.js";
 import { type CallOptions, GrpcConnection } from "./grpc-call.js";
@@ -26,6 +27,8 @@ type ListResponse = cluster.services.api.NodesStateResponse.$Properties;
 /** This limit is ten times the size of a List response for 10,000 nodes with ten workloads each. */
 export const MAX_RESPONSE_BYTES = 256 * 1024 * 1024;
 const DEFAULT_TIMEOUT_MS = 10_000;
+const START_TIMEOUT_MS = 5_000;
+const START_POLL_INTERVAL_MS = 500;
 /** Verification yields to the event loop after this many nodes, so that Ctrl-C is handled. */
 const VERIFY_BATCH_SIZE = 32;
 
@@ -66,11 +69,20 @@ export async function listCluster(options: ListOptions): Promise<Listing> {
   };
 }
 
-/** Makes one call on a connection of its own. Rejects with ApiError. */
+/** Makes one call on a connection of its own, and repeats it while the sidecar is starting. Rejects with ApiError. */
 export async function callSidecar<Q, S>(method: MethodDefinition<Q, S>, request: Q, options: CallOptions): Promise<S> {
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options;
   const connection = new GrpcConnection(options, MAX_RESPONSE_BYTES);
+  const waitUntilMs = performance.now() + Math.min(timeoutMs, START_TIMEOUT_MS);
   try {
-    return await connection.call(method, request, Date.now() + (options.timeoutMs ?? DEFAULT_TIMEOUT_MS));
+    for (;;) {
+      try {
+        return await connection.call(method, request, Date.now() + timeoutMs);
+      } catch (error) {
+        if (!(error instanceof ApiError && error.code === "starting") || performance.now() >= waitUntilMs) throw error;
+      }
+      await systemClock.sleep(START_POLL_INTERVAL_MS, signal);
+    }
   } finally {
     connection.close();
   }

@@ -1,7 +1,14 @@
 /** Makes unary and server-streaming calls to a sidecar with grpc-js. */
 import { Client, Metadata, type MethodDefinition, type ServiceError, status } from "@grpc/grpc-js";
 import { channelOptions, type ClientTls, createChannelCredentials } from "./client-tls.js";
-import { ApiError, type ApiErrorCode, OVER_LIMIT_TRAILER, apiErrorMessage } from "../messages/api-error.js";
+import {
+  ApiError,
+  type ApiErrorCode,
+  OVER_LIMIT_TRAILER,
+  UNAVAILABLE_CODES,
+  UNAVAILABLE_TRAILER,
+  apiErrorMessage,
+} from "../messages/api-error.js";
 import { type AccessLevel, DEV_CLUSTER_HEADER } from "../messages/service-definition.js";
 import { silenceGrpcLog } from "./grpc-log.js";
 import { diagnoseWrongPort } from "./wrong-port.js";
@@ -187,7 +194,12 @@ function toApiError(
   const isOverLimit =
     failure.code === status.RESOURCE_EXHAUSTED && failure.metadata?.get(OVER_LIMIT_TRAILER)[0] !== undefined;
   const isPrivate = access === "reader" && failure.code === status.UNAUTHENTICATED;
-  const code = isOverLimit ? "busy" : isPrivate ? "private" : (API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
+  const unavailable = UNAVAILABLE_CODES.find((known) => known === failure.metadata?.get(UNAVAILABLE_TRAILER)[0]);
+  const code = isOverLimit
+    ? "busy"
+    : isPrivate
+      ? "private"
+      : (unavailable ?? API_ERROR_CODE_BY_STATUS[failure.code] ?? "protocol");
   // grpc-js wraps the cause: "No connection established. Last error: Error: connect ECONNREFUSED 127.0.0.1:1. Resolution note: "
   const details = (failure.details ?? "unreadable response").replace(
     /^No connection established\. Last error: (?:Error: )?(.*?)\.? Resolution note: ?/,

@@ -9,6 +9,7 @@ import type { Logger } from "pino";
 import type { NomadTokenCheck } from "../../agents/nomad/api.js";
 import { isLoopback } from "../../runtime/loopback.js";
 import { errorMessage } from "../../runtime/error-message.js";
+import { UnavailableError } from "../messages/api-error.js";
 import { NOMAD_REFUSALS, type NomadReaders } from "./nomad-readers.js";
 
 export interface Caller {
@@ -30,8 +31,7 @@ export interface Credentials {
 
 export type CallerErrorCode =
   | "unauthenticated" // The credentials are missing or not valid.
-  | "denied" // The caller is known but lacks the permission.
-  | "unavailable"; // Nomad cannot be reached to check the token.
+  | "denied"; // The caller is known but lacks the permission.
 
 export class CallerError extends Error {
   override readonly name = "CallerError";
@@ -60,6 +60,7 @@ export interface CallerGuardOptions {
 const CREDENTIALS_ADVICE =
   "use the API token in the sidecar's state directory (api.token), a Nomad token, or a client certificate that --tls-allow names";
 
+/** Each method rejects with UnavailableError if Nomad cannot check a token. */
 export class CallerGuard {
   constructor(private readonly options: CallerGuardOptions) {}
 
@@ -72,13 +73,16 @@ export class CallerGuard {
     if (credentials.identities.length === 0 && !isLocalAddress(address)) await this.admit(credentials, signal);
   }
 
-  /** Returns the reason why the caller may not see jobs and services, or undefined if it may. One valid credential is enough. */
+  /**
+   * Returns the reason why the caller may not see jobs and services, or undefined if it may. One valid credential is
+   * enough.
+   */
   async refusalToRead(credentials: Credentials, signal?: AbortSignal): Promise<string | undefined> {
     const { readers } = this.options;
     const { identities, authorization, nomadToken } = credentials;
     if (readers === undefined || identities.length > 0) return undefined;
     if (authorization !== undefined && this.#hasApiToken(authorization)) return undefined;
-    if (nomadToken) return readers.refusalOf(nomadToken, signal);
+    if (nomadToken) return readers.refusalOf(nomadToken, signal).catch(rejectAsUnchecked);
     return authorization === undefined ? "the request has no credential" : "the API token is wrong";
   }
 
@@ -130,16 +134,14 @@ export class CallerGuard {
   }
 
   async #authenticateWithNomad(nomadToken: string, signal?: AbortSignal): Promise<Caller> {
-    let result: Awaited<ReturnType<NomadTokenCheck>>;
-    try {
-      result = await this.options.nomadToken(nomadToken, signal);
-    } catch (cause) {
-      const text = errorMessage(cause);
-      throw new CallerError("unavailable", `cannot check the Nomad token: ${text}`, { cause });
-    }
+    const result = await this.options.nomadToken(nomadToken, signal).catch(rejectAsUnchecked);
     if (result.known) return { by: "nomad", name: result.accessor, nomadToken };
     throw new CallerError("unauthenticated", `${NOMAD_REFUSALS[result.reason]}: ${CREDENTIALS_ADVICE}`);
   }
+}
+
+function rejectAsUnchecked(cause: unknown): never {
+  throw new UnavailableError("unchecked-token", `cannot check the Nomad token: ${errorMessage(cause)}`, { cause });
 }
 
 function isLocalAddress(address: string): boolean {

@@ -2,7 +2,6 @@
 import { hash } from "node:crypto";
 import type { NomadConnection } from "../../agents/nomad/connect.js";
 import type { Clock } from "../../runtime/clock.js";
-import { errorMessage } from "../../runtime/error-message.js";
 
 export interface NomadReadersDeps {
   nomad: Pick<NomadConnection, "checkToken" | "mayListAllJobs">;
@@ -11,23 +10,24 @@ export interface NomadReadersDeps {
 
 /** A check costs Nomad one request for each namespace, and a watching command calls every few seconds. */
 const ADMISSION_TTL_MS = 60_000;
+/** A refusal ends sooner, because its user may be correcting the token's policy. */
+const REFUSAL_TTL_MS = 10_000;
 
 export class NomadReaders {
-  /** The monotonic time at which each admission ends, by the hash of its token. */
-  readonly #admitted = new Map<string, number>();
+  /** Each result of a check and the monotonic time at which it ends, by the hash of its token. */
+  readonly #results = new Map<string, { refusal: string | undefined; untilMs: number }>();
 
   constructor(private readonly deps: NomadReadersDeps) {}
 
-  /** Returns the reason why the token may not read, or undefined if it may. It never rejects. */
+  /** Returns the reason why the token may not read, or undefined if it may. Rejects if Nomad cannot check the token. */
   async refusalOf(token: string, signal?: AbortSignal): Promise<string | undefined> {
     const monoMs = this.deps.clock.monoMs();
-    for (const [key, untilMs] of this.#admitted) if (untilMs <= monoMs) this.#admitted.delete(key);
+    for (const [key, { untilMs }] of this.#results) if (untilMs <= monoMs) this.#results.delete(key);
     const key = hash("sha256", token);
-    if (this.#admitted.has(key)) return undefined;
-    const refusal = await this.#askNomad(token, signal).catch(
-      (error: unknown) => `Nomad cannot check your token: ${errorMessage(error)}`,
-    );
-    if (refusal === undefined) this.#admitted.set(key, monoMs + ADMISSION_TTL_MS);
+    const known = this.#results.get(key);
+    if (known !== undefined) return known.refusal;
+    const refusal = await this.#askNomad(token, signal);
+    this.#results.set(key, { refusal, untilMs: monoMs + (refusal === undefined ? ADMISSION_TTL_MS : REFUSAL_TTL_MS) });
     return refusal;
   }
 

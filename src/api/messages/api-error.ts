@@ -9,6 +9,23 @@
  */
 export const OVER_LIMIT_TRAILER = "ibrl-over-limit";
 
+/** The server sets this trailer to the code of an UnavailableError. A server that is down has the same status. */
+export const UNAVAILABLE_TRAILER = "ibrl-unavailable";
+
+export const UNAVAILABLE_CODES = ["starting", "unchecked-token"] as const satisfies readonly ApiErrorCode[];
+
+/** A server throws this error if it cannot give the right response yet. It becomes 503 or UNAVAILABLE. */
+export class UnavailableError extends Error {
+  override readonly name = "UnavailableError";
+  constructor(
+    readonly code: (typeof UNAVAILABLE_CODES)[number],
+    message = "this sidecar has not read the cluster yet",
+    options?: ErrorOptions,
+  ) {
+    super(message, options);
+  }
+}
+
 /** Each error code has a message, to which the caller can add details. */
 const ERROR_MESSAGES = {
   /** Nothing listens at the address, or the sidecar is shutting down. */
@@ -28,6 +45,8 @@ const ERROR_MESSAGES = {
   denied: "the sidecar at ADDRESS does not allow this call",
   /** The server has --private-reads, and the call has no credential that lets it read. */
   private: "the sidecar at ADDRESS shows the cluster only to a caller with a credential",
+  starting: "the sidecar at ADDRESS is still starting",
+  "unchecked-token": "the sidecar at ADDRESS needs Nomad to admit this call",
   /** The server found the request invalid. */
   invalid: "the sidecar at ADDRESS rejected this call",
   /** The address is not a gRPC server, or its response is invalid. */

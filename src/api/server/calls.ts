@@ -1,9 +1,10 @@
 /** Defines the types of gRPC handlers, and maps errors to gRPC statuses. Optional features map their own errors. */
-import { type ServiceDefinition, status, type StatusObject } from "@grpc/grpc-js";
+import { Metadata, type ServiceDefinition, status, type StatusObject } from "@grpc/grpc-js";
 import { AgentError } from "../../agents/agent-error.js";
 import { ConsulError } from "../../agents/consul/api.js";
 import { AttestError } from "../../sidecar/view/attestor.js";
 import { type Caller, CallerError } from "../guard/caller.js";
+import { UNAVAILABLE_TRAILER, UnavailableError } from "../messages/api-error.js";
 import type { Method, AccessLevel } from "../messages/service-definition.js";
 
 /** A handler gets this context. The fields of Caller are present only if the method requires authentication. */
@@ -66,6 +67,10 @@ const GRPC_STATUS_BY_ERROR_CODE = {
 /** Returns the gRPC status for a known error, or undefined for an internal error. */
 export function toGrpcStatus(error: unknown): Partial<StatusObject> | undefined {
   if (error instanceof CallError) return { code: error.code, details: error.message };
+  if (error instanceof UnavailableError) {
+    const metadata = Metadata.fromHttp2Headers({ [UNAVAILABLE_TRAILER]: error.code });
+    return { code: status.UNAVAILABLE, details: error.message, metadata };
+  }
   if (error instanceof CallerError || error instanceof AttestError)
     return { code: GRPC_STATUS_BY_ERROR_CODE[error.code], details: error.message };
   if (!(error instanceof AgentError)) return undefined;

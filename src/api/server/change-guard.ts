@@ -11,11 +11,11 @@ import { certificateIdentities } from "../guard/certificate-identity.js";
 import { isOwnOrigin } from "../guard/host-guard.js";
 import { type HttpResponse, errorResponse } from "./http-route.js";
 
-const HTTP_STATUS_BY_CALLER_ERROR = { unauthenticated: 401, denied: 403, unavailable: 503 } as const;
+const HTTP_STATUS_BY_CALLER_ERROR = { unauthenticated: 401, denied: 403 } as const;
 
 /**
  * Authorizes an HTTP request from its headers, without reading its body. Resolves with the caller or with an error
- * response, and rejects only for internal errors.
+ * response, and rejects with UnavailableError or an internal error.
  */
 export async function authorizeChangeRequest(
   request: IncomingMessage,

@@ -7,7 +7,7 @@ import { PRE_ENCODED_RESPONSE, ClusterServiceDefinition } from "../messages/serv
 import type { CallContext } from "./calls.js";
 
 export interface ClusterReader {
-  /** Returns all nodes in Consul, with or without a sidecar. Unknown values are absent. */
+  /** Returns all nodes in Consul, with or without a sidecar. Rejects with UnavailableError while the sidecar starts. */
   list(options?: { signal?: AbortSignal }): Promise<NodeView[]>;
   /**
    * Returns the dependencies, such as Consul, that currently do not respond. If there are any, the list may be stale.

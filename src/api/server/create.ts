@@ -16,6 +16,7 @@ import { CallerGuard } from "../guard/caller.js";
 import { ownDnsNames } from "../guard/host-guard.js";
 import { NomadReaders } from "../guard/nomad-readers.js";
 import type { TlsFiles } from "../guard/tls-files.js";
+import { UnavailableError } from "../messages/api-error.js";
 import type { ClusterReader, ReadyStatus } from "./cluster-reader.js";
 import { beaconAttestEvent } from "./event-calls.js";
 import type { FeatureCalls } from "./feature-calls.js";
@@ -148,7 +149,7 @@ export function pageServer(onOpen: (url: string) => void): ServerFactory {
 
 function readerOf(view: ClusterView): ClusterReader {
   return {
-    list: () => view.listIfStarted(),
+    list: async () => (await view.listIfStarted()) ?? Promise.reject(new UnavailableError("starting")),
     outages: () => view.outages(),
     warnings: () => view.warnings(),
     cache: view.cache,

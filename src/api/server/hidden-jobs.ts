@@ -1,8 +1,10 @@
 /** Removes jobs and services from the routes that stay open with --private-reads, and words the refusal of the others. */
+import { isObject } from "../../base/json/read-json.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import type { NoticeKind } from "../../beacon/records/codecs/watchdog-codec.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
-import { errorResponse, type HttpResponse, type JsonReplacer } from "./http-route.js";
+import { errorResponse, type HttpResponse } from "./http-route.js";
+import { PUBLIC_FIELDS, type PublicField } from "./public-fields.js";
 
 const HIDDEN = "(hidden)";
 /** These notices name only clients and certificates. Any other kind loses its names and its reason. */
@@ -21,31 +23,53 @@ export function hiddenJobsResponse(reason: string): HttpResponse {
   return { ...errorResponse(401, `${JOBS_HIDDEN_TEXT} ${advice}`), headers: { "WWW-Authenticate": "Bearer" } };
 }
 
-/**
- * Hides the jobs and services in the web UI's state and in incidents. It goes by the names of fields, because a node's
- * workloads and a fault's hint appear at many depths.
- */
-export const withoutJobs: JsonReplacer = (key, value) => {
-  if (value === undefined) return undefined;
-  switch (key) {
-    case "workloads":
-      return undefined;
-    case "actions":
-      return [];
-    case "job":
-    case "namespace":
-    case "service":
-      return HIDDEN;
-    case "downWorkloads":
-      return { ...(value as ClusterHealth["downWorkloads"]), oldest: [] };
-    case "notices":
-      return (value as ClusterHealth["notices"])?.map((notice) =>
+/** Each of these fields is replaced by what its function returns. */
+const STAND_INS = {
+  workloads: () => undefined,
+  actions: () => [],
+  oldest: () => [],
+  job: () => HIDDEN,
+  service: () => HIDDEN,
+  notices: (notices: ClusterHealth["notices"]) =>
+    notices?.map((notice) =>
+      publicPart(
         OPEN_NOTICES.has(notice.kind) ? notice : { ...notice, first: notice.first.map(() => HIDDEN), reason: HIDDEN },
-      );
-    default:
-      return value;
-  }
+      ),
+    ),
+  /** The keys of a node's metadata are the operator's, so no list can have them. */
+  meta: (meta: unknown) => meta,
 };
+
+/** The names of the fields in T, at any depth, that are neither public nor have a stand-in. */
+type UnlistedField<T> = T extends readonly (infer Item)[]
+  ? UnlistedField<Item>
+  : T extends object
+    ? {
+        [K in keyof T]-?: K extends keyof typeof STAND_INS ? never : K extends PublicField ? UnlistedField<T[K]> : K;
+      }[keyof T]
+    : never;
+
+/**
+ * Returns a copy with only the public fields. The web UI would miss a new field, so the compiler names any that is not
+ * listed.
+ */
+export function withoutJobs<T extends object>(
+  value: T & ([UnlistedField<T>] extends [never] ? unknown : { unlistedField: UnlistedField<T> }),
+): object {
+  return publicPart(value) as object;
+}
+
+function publicPart(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(publicPart);
+  if (!isObject(value)) return value;
+  const kept: Record<string, unknown> = {};
+  for (const [name, field] of Object.entries(value)) {
+    if (PUBLIC_FIELDS.has(name)) kept[name] = publicPart(field);
+    else if (field !== undefined && Object.hasOwn(STAND_INS, name))
+      kept[name] = STAND_INS[name as keyof typeof STAND_INS](field as never);
+  }
+  return kept;
+}
 
 /** A skipped item can be any client's job, or any service. The log has its name. */
 export function withoutItemName(item: LeftOutItem): LeftOutItem {

@@ -35,8 +35,6 @@ export type ReadHandler = (context: RouteContext, request: ReadRequest) => HttpR
 /** A handler of this type runs only for a caller that change-guard.ts has authenticated. */
 export type ChangeHandler = (request: HttpRequest, caller: Caller) => Promise<HttpResponse>;
 
-export type JsonReplacer = (key: string, value: unknown) => unknown;
-
 export type HttpMethod = "GET" | "HEAD" | "POST";
 
 export type Route = {
@@ -80,8 +78,8 @@ export interface HttpResponse {
   failure?: unknown;
 }
 
-export function jsonResponse(status: number, value: object, replacer?: JsonReplacer): HttpResponse {
-  return { status, body: `${JSON.stringify(value, replacer)}\n`, contentType: "application/json; charset=utf-8" };
+export function jsonResponse(status: number, value: object): HttpResponse {
+  return { status, body: `${JSON.stringify(value)}\n`, contentType: "application/json; charset=utf-8" };
 }
 
 export function errorResponse(status: number, error: string): HttpResponse {

@@ -108,9 +108,7 @@ export function streamLiveState(
     let last = "";
     do {
       const full = await page.live.state();
-      const state = hidesJobs
-        ? JSON.stringify({ ...full, jobsHidden: JOBS_HIDDEN_TEXT }, withoutJobs)
-        : JSON.stringify(full);
+      const state = JSON.stringify(hidesJobs ? withoutJobs({ ...full, jobsHidden: JOBS_HIDDEN_TEXT }) : full);
       // An unchanged state is sent as an SSE comment, which keeps the connection open and detects a closed client.
       await send(state === last ? ":\n\n" : `data: ${state}\n\n`);
       last = state;

@@ -14,6 +14,7 @@ import type { HostPort } from "../../runtime/settings/settings.js";
 import { checkBind, listen } from "../guard/bind-address.js";
 import { CALL_BUDGET, type CallBudget, CallLimits, clientName } from "../guard/call-limits.js";
 import type { CallerGuard } from "../guard/caller.js";
+import { UnavailableError } from "../messages/api-error.js";
 import { authorizeChangeRequest, clientCertificateIdentities, credentialsOf } from "./change-guard.js";
 import { CONNECTION_LIMITS, type ConnectionLimits, Connections } from "../../runtime/limits/connections.js";
 import { parseHostHeader, isOwnHost } from "../guard/host-guard.js";
@@ -152,7 +153,12 @@ export class HttpApi {
           this.#routes.get(path)?.isStream === true ? () => response.destroy() : undefined,
         );
     response.once("close", () => slot?.end());
-    const result = slot === undefined ? TOO_MANY_REQUESTS : await this.#route(request, path, closed.signal);
+    const result =
+      slot === undefined
+        ? TOO_MANY_REQUESTS
+        : await this.#route(request, path, closed.signal).catch((error: unknown) =>
+            this.#respondIfUnavailable(request, error),
+          );
     // Unknown paths share one metric label, so that clients cannot create many time series.
     onResponse?.(this.#routes.has(path) ? path : "other", result.status);
     // An error is not logged if the client has disconnected or the server is stopping.
@@ -196,6 +202,11 @@ export class HttpApi {
     return this.#readBodyAndRespond(request, (body) => route.change({ body, query, signal }, admitted.caller));
   }
 
+  #respondIfUnavailable(request: IncomingMessage, error: unknown): Promise<HttpResponse> {
+    if (!(error instanceof UnavailableError)) throw error;
+    return this.#readBodyAndRespond(request, errorResponse(503, error.message));
+  }
+
   /**
    * Reads the body before it responds, even with a refusal. Unread bytes would reset the connection before the client
    * sees the response.
@@ -212,6 +223,7 @@ export class HttpApi {
     try {
       return await result(body);
     } catch (failure) {
+      if (failure instanceof UnavailableError) return errorResponse(503, failure.message);
       // The status is not 500, because clients of Vistara Hypercore expect 400.
       return { ...errorResponse(400, errorMessage(failure)), failure };
     } finally {

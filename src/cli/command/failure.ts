@@ -57,6 +57,11 @@ export const API_ADVICE: Partial<Record<ApiErrorCode, readonly string[]>> = {
     "A token is sent to another host only with TLS.",
     "You can also add --consul, and set CONSUL_HTTP_TOKEN to a token of the role `reader`, or `operator` for a change.",
   ],
+  starting: ["Try again in a few seconds."],
+  "unchecked-token": [
+    "Until Nomad is back, set --api-token-file to the file api.token in the sidecar's state directory.",
+    USE_CONSUL_ADVICE,
+  ],
   busy: ["Try again in a second."],
   protocol: [
     "Another program may have this port.",

@@ -63,7 +63,7 @@ export async function readNodesAndOutages(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
-  // A starting sidecar lists no nodes, and that must not pass for a cluster without any.
+  // A starting sidecar of release 0.14 lists no nodes, and that must not pass for a cluster without any.
   if (source.endpoint.kind === "sidecar" && listing.views.length === 0 && listing.silent.length === 0)
     throw new CommandError("starting", "The sidecar is still starting. Try again in a few seconds.");
   for (const line of [...outageLines(listing.silent, Date.now()), ...(listing.warnings ?? [])])
@@ -107,7 +107,8 @@ export async function withSource<T>(flags: SourceFlags, use: (source: ClusterSou
 /** Returns true if a sidecar that the user has not named refuses a read, and the user has a Consul token. */
 async function mayReadConsulInstead(error: unknown, { usesConsulIfRefused }: SourceFlags): Promise<boolean> {
   const hasToken = Boolean(process.env["CONSUL_HTTP_TOKEN"] || process.env["CONSUL_HTTP_TOKEN_FILE"]);
-  return error instanceof ApiError && error.code === "private" && hasToken && (await usesConsulIfRefused?.()) === true;
+  const isRefused = error instanceof ApiError && (error.code === "private" || error.code === "unchecked-token");
+  return isRefused && hasToken && (await usesConsulIfRefused?.()) === true;
 }
 
 /** Consul says "No path to datacenter" of a wrong name too, so this rejects with an error that has the known names. */

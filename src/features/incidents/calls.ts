@@ -11,6 +11,7 @@ import {
   jsonResponse,
   type ReadRequest,
 } from "../../api/server/http-route.js";
+import { UnavailableError } from "../../api/messages/api-error.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { DAY_MS } from "../../base/text/time-text.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -24,6 +25,7 @@ export interface IncidentCallsDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   /** Returns undefined until the node has joined a cluster. */
   datacenter: () => string | undefined;
+  isStarting: () => boolean;
 }
 
 /** All callers within this time share one read of Consul. */
@@ -51,7 +53,7 @@ export function incidentCalls(deps: IncidentCallsDeps): FeatureCalls {
     const records = entries.flatMap(({ signed }) => signed ?? []);
     const holder = lease && verifyLease(lease.key, lease.value)?.record;
     const listing = { ...listingOf(records, holder, query, atMs), ...omitUndefined({ problem }) };
-    return jsonResponse(200, listing, hidesJobs ? withoutJobs : undefined);
+    return jsonResponse(200, hidesJobs ? withoutJobs(listing) : listing);
   };
   return {
     services: [service],
@@ -71,7 +73,8 @@ class Reader {
   }
 
   async read() {
-    const { clock } = this.deps;
+    const { clock, isStarting } = this.deps;
+    if (isStarting()) throw new UnavailableError("starting");
     if (this.#latest === undefined || clock.monoMs() >= this.#latest.untilMs) {
       const latest = { untilMs: Infinity, problem: this.#refresh() };
       this.#latest = latest;

@@ -43,7 +43,8 @@ export function createIncidents(
   const { self, watch, view } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
-  const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter })];
+  const isStarting = () => self.node === undefined;
+  const calls = [incidentCalls({ consul, clock, datacenter: () => self.nodeRef?.datacenter, isStarting })];
   const { isIncidentWriter, unsentAge } = createIncidentMetrics(metrics.registry);
   if (!settings.incidents && settings.webhook !== undefined)
     logger.warn({}, "this sidecar sends no notifications, because it runs with --no-incidents");

@@ -3,6 +3,7 @@
  * have no flag, because every user of the host can see a command line.
  */
 import { isIP } from "node:net";
+import { existsSync, statSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { CA_AND_PROXY_VARIABLES } from "../../agents/settings.js";
@@ -178,8 +179,7 @@ export const CORE_SETTINGS = [
     "private-reads",
     "boolean",
     "Show jobs and Consul's services only to a caller with a credential (docs/reference/api.md). " +
-      "`hypercore install` turns this on if Consul or Nomad has ACLs.",
-    { default: "false" },
+      "Default: on if the sidecar has a Consul or Nomad token.",
   ),
   servingSetting(
     "tls-cert-file",
@@ -416,6 +416,16 @@ export function defaultStateDir(isRoot: boolean): string {
   return isRoot ? "/var/lib/hypercore-ibrl" : join(homedir(), ".local/state/hypercore-ibrl");
 }
 
+/**
+ * The systemd unit always names a token file, which is empty without ACLs. A task's workload identity (a JWT) does not
+ * count either, because Nomad issues it even without ACLs.
+ */
+function hasAgentToken({ text }: SettingValues<CoreSettingName>): boolean {
+  const [nomadToken, tokenFile] = [text("nomad-token"), text("consul-token-file")];
+  if (text("consul-token") !== "" || (nomadToken !== "" && !nomadToken.includes("."))) return true;
+  return tokenFile !== "" && !(existsSync(tokenFile) && statSync(tokenFile).size === 0);
+}
+
 /** Throws SettingsError for the first setting that is wrong. */
 export function coreSettings(values: SettingValues<CoreSettingName>, sources: SettingSources) {
   const { get, text, list, number, isOn } = values;
@@ -447,7 +457,7 @@ export function coreSettings(values: SettingValues<CoreSettingName>, sources: Se
     healthBind: text("health-bind-addr") ? parseHostPortSetting(get("health-bind-addr")) : undefined,
     httpHostNames: list("http-host-name"),
     insecureBind: isOn("insecure-bind"),
-    hasPrivateReads: isOn("private-reads"),
+    hasPrivateReads: values.defaults.has("private-reads") ? hasAgentToken(values) : isOn("private-reads"),
     /** The field `tls`, which is absent if no port uses mTLS. */
     ...parseTlsSettings(get),
     tlsAllow: list("tls-allow"),

@@ -123,15 +123,15 @@ export class ClusterView {
   }
 
   /**
-   * Works like `list`, for people and their programs. The list is empty while the sidecar is starting, because a part
+   * Works like `list`, for people and their programs. Returns undefined while the sidecar is starting, because a part
    * of the cluster would pass for all of it. If an outage or a problem delays the start, that is reported instead.
    */
-  async listIfStarted(): Promise<NodeView[]> {
+  async listIfStarted(): Promise<NodeView[] | undefined> {
     const nodes = await this.list();
     const { node, joined, newest, steppedDown } = this.deps.self;
     const lacksOwnRecord = newest === undefined && !steppedDown && node?.node !== CONTROLLER_NODE;
     const isStarting = lacksOwnRecord || (joined && this.#snapshot === NO_SNAPSHOT);
-    return isStarting && this.outages().length === 0 ? [] : nodes;
+    return isStarting && this.outages().length === 0 ? undefined : nodes;
   }
 
   /** Lists all nodes if the cluster watch is already running, without keeping it alive. Otherwise returns undefined. */

@@ -111,7 +111,7 @@ export function createView(
     view,
     diagnosis,
     live: new PageStateCache({
-      nodes: () => view.listIfStarted(),
+      nodes: async () => (await view.listIfStarted()) ?? [],
       outages: () => view.outages(),
       cache: view.cache,
       history,

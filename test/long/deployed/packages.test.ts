@@ -19,6 +19,9 @@ import { Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
+/** The service has a Consul token, so its reads are private. */
+const LIST_WITH_API_TOKEN =
+  'curl -sf -H "Authorization: Bearer $(cat /var/lib/hypercore-ibrl/api.token)" 127.0.0.1:8001/list';
 const TOKEN = randomUUID();
 const WITHIN = { timeoutMs: 60_000, everyMs: 250 };
 /** The values of e_machine in an ELF header. */
@@ -141,7 +144,7 @@ describeIfPossible(`npm run package${skipReason === null ? "" : ` (not run here:
     await run("dpkg-deb", ["--root-owner-group", "-Znone", "--build", next, join(root, "var/tmp/next.deb")]);
     const expectSameKeyAndPrice = async () => {
       expect((await beacon()).key).toBe(key);
-      expect(await host.exec("curl", "-sf", "http://127.0.0.1:8001/list")).toContain("0.0123");
+      expect(await host.exec("sh", "-c", LIST_WITH_API_TOKEN)).toContain("0.0123");
     };
     await dpkg("-i", "/var/tmp/next.deb");
     await eventually(expectSameKeyAndPrice, WITHIN);

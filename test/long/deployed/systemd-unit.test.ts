@@ -19,6 +19,9 @@ import { Lab } from "../../harness/lab.js";
 const run = promisify(execFile);
 const UNIT = "hypercore-ibrl";
 const USER = "hypercore-ibrl";
+/** The service has a Consul token, so its reads are private. */
+const LIST_WITH_API_TOKEN =
+  'curl -sf -H "Authorization: Bearer $(cat /var/lib/hypercore-ibrl/api.token)" 127.0.0.1:8001/list';
 const TOKEN = randomUUID();
 /** This device stands in for /dev/kvm. Everybody may open it, but systemd blocks it unless the unit allows it. */
 const DEVICE = "/dev/fuse";
@@ -186,9 +189,10 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
     await host.exec("systemctl", "daemon-reload");
     await host.exec("systemctl", "restart", UNIT);
     await eventually(async () => expect(await metered()).toBe("1"), WITHIN);
-    await eventually(
-      async () => expect(await host.exec("curl", "-sf", "http://127.0.0.1:8001/list")).toContain("0.0123"),
-      WITHIN,
+    await eventually(async () => expect(await host.exec("sh", "-c", LIST_WITH_API_TOKEN)).toContain("0.0123"), WITHIN);
+    expect(await host.exec("curl", "-s", "127.0.0.1:8001/list")).toContain("no credential");
+    expect((await host.exec("cat", `/proc/${await show("MainPID")}/environ`)).split("\0")).toContain(
+      "IBRL_BEACON_EVENTS=off",
     );
     const status = await host.exec("cat", `/proc/${await show("MainPID")}/status`);
     expect(/^CapEff:\t(\w+)$/m.exec(status)?.[1]).toBe((1 << 12).toString(16).padStart(16, "0"));

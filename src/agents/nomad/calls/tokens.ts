@@ -7,6 +7,8 @@ import { permissionTests } from "../permissions.js";
 
 const UUID_PATTERN = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 const NAMESPACE_LIST = { operation: "namespaces", needs: "any namespace", path: "/v1/namespaces", stale: true };
+/** If the sidecar sees no namespace, only a rule for `*` proves that a token may list the jobs of all. */
+const UNSEEN_NAMESPACES = ["default", "ibrl-no-such-namespace"];
 const namespaceNames = json.array(json.property("Name", json.text));
 
 export function tokenCalls(send: SendNomadCall) {
@@ -48,7 +50,8 @@ export function tokenCalls(send: SendNomadCall) {
      * because Nomad silently leaves the forbidden ones out of a list of all namespaces' jobs.
      */
     mayListAllJobs: async (token: string, signal?: AbortSignal): Promise<boolean> => {
-      for (const namespace of await send(NAMESPACE_LIST, namespaceNames.read, { signal })) {
+      const seen = await send(NAMESPACE_LIST, namespaceNames.read, { signal });
+      for (const namespace of seen.length > 0 ? seen : UNSEEN_NAMESPACES) {
         const call = { ...JOB_LIST, query: { namespace, per_page: "1" }, stale: true };
         const listed = send(call, () => true, { token, signal });
         if ((await undefinedOnError("permission", listed)) === undefined) return false;

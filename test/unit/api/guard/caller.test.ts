@@ -99,7 +99,7 @@ describe("CallerGuard.admit: invalid credentials", () => {
       someGuard({ nomadToken: async () => Promise.reject(new Error("no connection")) }).admit(
         credentialsWith({ nomadToken: NOMAD_TOKEN }),
       ),
-    ).rejects.toMatchObject({ code: "unavailable" });
+    ).rejects.toMatchObject({ name: "UnavailableError", code: "unchecked-token" });
   });
 
   test("never puts a token in the log or in an error message", async () => {

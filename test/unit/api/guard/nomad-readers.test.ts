@@ -28,13 +28,20 @@ describe("CallerGuard with --private-reads", () => {
     [{ authorization: "Bearer 0" }, /API token is wrong/],
     [{ nomadToken: "unknown" }, /does not know/],
     [{ nomadToken: "tenant" }, /every namespace/],
-    [{ nomadToken: "timeout" }, /cannot check.*no response/],
     [{ authorization: BEARER.Authorization, nomadToken: "tenant" }, undefined],
     [{ authorization: "Bearer 0", nomadToken: "reader" }, undefined],
     [{ identities: ["prometheus"] }, undefined],
   ])("refuses a read with %j: %s", async (credentials, reason) => {
     const refusal = await setUp().guard.refusalToRead({ identities: [], ...credentials });
     expect(refusal).toEqual(reason && expect.stringMatching(reason));
+  });
+
+  test("neither admits nor refuses a token that Nomad cannot check, and asks again at once", async () => {
+    const { guard, state } = setUp();
+    const read = () => guard.refusalToRead({ identities: [], nomadToken: "timeout" });
+    await expect(read()).rejects.toMatchObject({ name: "UnavailableError", code: "unchecked-token" });
+    await expect(read()).rejects.toThrow("no response");
+    expect(state.checks).toBe(2);
   });
 
   test("refuses a change by a Nomad token that may not read, and by a certificate that may only read", async () => {
@@ -45,14 +52,18 @@ describe("CallerGuard with --private-reads", () => {
 });
 
 describe("NomadReaders", () => {
-  test("asks Nomad once a minute about a reader, and at once about a token that it has refused", async () => {
+  test.each([
+    { result: "an admission", before: ["reader"], after: [], ttlMs: 60_000 },
+    { result: "a refusal", before: [], after: ["reader"], ttlMs: 10_000 },
+  ])("remembers $result for $ttlMs ms", async ({ before, after, ttlMs }) => {
     const { clock, state, readers } = setUp();
-    await Promise.all([readers.refusalOf("reader"), readers.refusalOf("tenant")]);
-    state.readers = ["tenant"];
-    clock.ms = 59_000;
-    const refusals = [await readers.refusalOf("reader"), await readers.refusalOf("tenant")];
-    expect([refusals, state.checks]).toEqual([[undefined, undefined], 3]);
-    clock.ms = 60_000;
-    expect(await readers.refusalOf("reader")).toContain("every namespace");
+    state.readers = before;
+    const first = await readers.refusalOf("reader");
+    expect(first === undefined).toBe(before.length > 0);
+    state.readers = after;
+    clock.ms = ttlMs - 1;
+    expect([await readers.refusalOf("reader"), state.checks]).toEqual([first, 1]);
+    clock.ms = ttlMs;
+    expect((await readers.refusalOf("reader")) === undefined).toBe(after.length > 0);
   });
 });

@@ -95,10 +95,21 @@ describe("HttpApi with --private-reads", () => {
 describe("withoutJobs", () => {
   test("hides an incident's service, and its actions in Nomad", () => {
     const incident = { finding: { hint: { type: "target-host", service: "secret" } }, actions: [{ reason: "secret" }] };
-    expect(JSON.parse(JSON.stringify(incident, withoutJobs))).toEqual({
+    expect(withoutJobs(incident)).toEqual({
       finding: { hint: { type: "target-host", service: "(hidden)" } },
       actions: [],
     });
+  });
+
+  test("leaves out a field that is not listed, at any depth", () => {
+    const state = { nodes: [{ name: "edge-4", tenants: ["secret"] }], plans: { name: "secret" } };
+    // @ts-expect-error The compiler names such a field too.
+    expect(withoutJobs(state)).toEqual({ nodes: [{ name: "edge-4" }] });
+  });
+
+  test("keeps the node metadata that a silence selects", () => {
+    const silence = { target: { meta: { "power-feed": "b" } } };
+    expect(withoutJobs(silence)).toEqual(silence);
   });
 });
 

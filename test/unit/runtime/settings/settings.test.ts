@@ -14,6 +14,25 @@ const resolve = (flags: RawSettings = {}, env: Record<string, string> = {}, cont
   });
 
 describe("resolveSettings", () => {
+  const TOKEN = "b41f07de-6c2a-4e19-8d55-93a0c7e1f264";
+
+  test.each([
+    { given: "no token", env: {}, isPrivate: false },
+    { given: "a Consul token", env: { CONSUL_HTTP_TOKEN: TOKEN }, isPrivate: true },
+    { given: "a Nomad token", env: { NOMAD_TOKEN: TOKEN }, isPrivate: true },
+    { given: "a token file with content", env: { CONSUL_HTTP_TOKEN_FILE: process.execPath }, isPrivate: true },
+    { given: "the service's empty token file", env: { CONSUL_HTTP_TOKEN_FILE: "/dev/null" }, isPrivate: false },
+    { given: "only a task's identity", env: { NOMAD_TOKEN: "eyJhbGci.eyJub21h.c2lnbmVk" }, isPrivate: false },
+    {
+      given: "a token and the setting off",
+      env: { NOMAD_TOKEN: TOKEN, IBRL_PRIVATE_READS: "false" },
+      isPrivate: false,
+    },
+    { given: "no token and the setting on", env: { IBRL_PRIVATE_READS: "true" }, isPrivate: true },
+  ])("with $given, keeps reads private: $isPrivate", ({ env, isPrivate }) => {
+    expect(resolve({}, env as Record<string, string>).hasPrivateReads).toBe(isPrivate);
+  });
+
   test("turns run records on by default", () => {
     expect([resolve().runRecords, resolve({}, { IBRL_RUN_RECORDS: "false" }).runRecords]).toEqual([true, false]);
   });

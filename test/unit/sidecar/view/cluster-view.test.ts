@@ -121,15 +121,15 @@ describe("ClusterView", () => {
     expect(clock.ms).toBe(waitMs);
   });
 
-  test("listIfStarted is empty until the sidecar has signed its records", async () => {
-    expect(await fixture().view.listIfStarted()).toEqual([]);
+  test("listIfStarted has no list until the sidecar has signed its records", async () => {
+    expect(await fixture().view.listIfStarted()).toBeUndefined();
   });
 
   test("listIfStarted has no part of the cluster before the first read, unless an outage explains that", async () => {
     const { state, view } = fixture({ beacon: verifiedBeacon({ node: "n1" }), state: verifiedState({ node: "n1" }) });
     let respond: (nodes: CatalogNode[]) => void = () => {};
     state.answer = () => new Promise((resolve) => (respond = resolve));
-    expect(await view.listIfStarted()).toEqual([]);
+    expect(await view.listIfStarted()).toBeUndefined();
     state.outages = [{ source: "consul-servers", reason: "no-answer", forMs: 9_000, sinceMs: NOW_MS }];
     expect(await view.listIfStarted()).toHaveLength(1);
     state.outages = [];
