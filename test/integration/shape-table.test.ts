@@ -20,6 +20,7 @@ const SHAPES = shapesNamed(
   "standby",
   "deploying",
   "careless",
+  "undelayed-proxied",
   "listed",
   "before-listed",
   "replicated",

@@ -51,7 +51,7 @@ describe("all shapes side by side", () => {
       "never-rescheduled",
       "opted-out",
       "peers-nomad",
-      "undelayed",
+      "undelayed-nomad",
     ]);
   });
 
@@ -76,7 +76,7 @@ describe("all shapes side by side", () => {
       deploying: "until the job's deployment has ended",
       "peers-nomad": "change_mode",
       careless: "Add a check",
-      undelayed: 'Add shutdown_delay = "20s" to the task "main"',
+      "undelayed-nomad": 'Add shutdown_delay = "20s" to the task "main"',
       listed: 'add ibrl_may_restart = "true"',
       replicated: "switch the primary over",
       exclusive: "two copies could run",

@@ -35,12 +35,14 @@ const SERVE = `exec /usr/bin/python3 -IS ${join(projectRoot(), "test/harness/sha
 const SLEEP = ["/bin/sleep", "86400"];
 const PORTS = 'network {\nport "http" {}\n}';
 const DELAY = 'shutdown_delay = "10s"';
+/** With this delay, an allocation is stopped without a mark. */
+const FULL_DELAY = 'shutdown_delay = "20s"';
 const IN_NOMAD = 'provider = "nomad"';
 /** The timeout is long, so that a busy machine fails no check. */
 const TIMES = 'interval = "5s"\ntimeout = "30s"';
 
 const LISTED_EARLY = /^Nomad's registry lists a new allocation before it accepts connections/;
-const ENDS_EARLY = /^The task "main" stops before .* add shutdown_delay = "10s" to the task "main"/;
+const ENDS_EARLY = /^The task "main" stops before .* add shutdown_delay = "[12]0s" to the task "main"/;
 const staysBehind = (reason: string) => new RegExp(`^At least one allocation would stay behind.* ${reason}`);
 const SERVES_ALONE = staysBehind("No other allocation on a good node serves");
 
@@ -110,7 +112,7 @@ function listing(listed: string, meta = ""): Shape {
 
 /** The task `proxy` declares the service, and passes each request on to the task `main`. */
 function behindProxy(inApplication: string): string {
-  const proxy = server({ ports: "$NOMAD_PORT_http $NOMAD_PORT_app", more: `${DELAY}\n${service(check("ready"))}` });
+  const proxy = server({ ports: "$NOMAD_PORT_http $NOMAD_PORT_app", more: `${FULL_DELAY}\n${service(check("ready"))}` });
   const application = server({ ports: "$NOMAD_PORT_app", more: inApplication });
   return ['network {\nport "http" {}\nport "app" {}\n}', named("proxy", proxy), application].join("\n");
 }
@@ -129,11 +131,12 @@ export const SHAPES: readonly Shape[] = [
     group: [PORTS, service(""), taskBlock(SLEEP)].join("\n"),
     hasNoCallers: true,
     stays: ["no-check", "no-check"],
-    warnings: [/^The service "careless" has no effective shutdown_delay.* to the group/],
   },
+  // A group's delay does not cover a task's service, so only the mark keeps this one's requests from failing.
+  { name: "undelayed-proxied", group: [PORTS, DELAY, server({ more: service(check("ready")) })].join("\n") },
   {
-    name: "undelayed",
-    group: [PORTS, DELAY, server({ more: service(check("ready")) })].join("\n"),
+    name: "undelayed-nomad",
+    group: [PORTS, DELAY, server({ more: CHECKED_IN_NOMAD })].join("\n"),
     hasNoCallers: true,
     stays: ["no-shutdown-delay", "no-shutdown-delay"],
   },
@@ -181,7 +184,7 @@ export const SHAPES: readonly Shape[] = [
     notes: [LISTED_EARLY],
   },
   { name: "badly-proxied", group: behindProxy(""), harm: "failed", warnings: [ENDS_EARLY] },
-  { name: "proxied", group: behindProxy(DELAY) },
+  { name: "proxied", group: behindProxy(FULL_DELAY) },
   // The leader takes jobs in the order of their names, so this one's long moves overlap with the others.
   { name: "a-long-shutdown", group: PLAIN.replace(DELAY, 'shutdown_delay = "5m"') },
   {
