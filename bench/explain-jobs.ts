@@ -1,5 +1,5 @@
 /**
- * Times `cluster explain` through a sidecar, beside the same command with --consul, on real servers with imitated clients.
+ * Times `cluster explain` through a sidecar, with --consul, and with only Nomad, on real servers with imitated clients.
  * Run it like nomad-load.ts: as root with `unshare -n`, and with Nomad 1.11 in NOMAD_BIN.
  */
 import { setTimeout as sleep } from "node:timers/promises";
@@ -10,12 +10,13 @@ import { quiet, testRunFolder } from "../test/harness/cluster.js";
 import { removeGroups } from "../test/harness/control-groups.js";
 import { freePort } from "../test/harness/free-port.js";
 import { ImitatedCluster } from "./nomad-load/cluster.js";
+import { CountingProxy } from "./nomad-load/counting-proxy.js";
 import { Daemon } from "./nomad-load/daemon.js";
 import { POLICY, SERVICE_COUNT, serviceJob } from "./nomad-load/jobs.js";
 import { prepareNamespace, startServers } from "./nomad-load/servers.js";
 import { type Report, runBench } from "./report.js";
 
-const DEFAULTS = { nodes: 300, jobs: 100, rounds: 5 };
+const DEFAULTS = { nodes: 300, jobs: 100, others: 0, rounds: 5 };
 /** After this time, the sidecar has dropped the lists that it shares among requests. */
 const REST_MS = 11_000;
 
@@ -23,9 +24,10 @@ type Daemons = readonly [leader: Daemon, sidecar: Daemon];
 
 async function timeRounds(cluster: ImitatedCluster, [leader, sidecar]: Daemons, flags: typeof DEFAULTS) {
   const { consul, nomad } = cluster.servers;
+  const ofCommand = new CountingProxy(nomad, {});
   const env = {
     CONSUL_HTTP_ADDR: `${consul.host}:${consul.port}`,
-    NOMAD_ADDR: `http://${nomad.host}:${nomad.port}`,
+    NOMAD_ADDR: await ofCommand.listen(),
   };
   const grpcAddress = `127.0.0.1:${await freePort()}`;
   await cluster.addClients(flags.nodes);
@@ -36,24 +38,32 @@ async function timeRounds(cluster: ImitatedCluster, [leader, sidecar]: Daemons, 
   await cluster.until("the ranks", async () => (await putPolicy()).code === 0);
   await sidecar.start(builtProject(), "sidecar", [`--grpc-bind-addr=${grpcAddress}`]);
   for (let i = 0; i < flags.jobs; i++) await cluster.submit(serviceJob(`following-${i}`, "following"));
-  await cluster.until("healthy jobs", () => cluster.countHealthy("following") === flags.jobs * SERVICE_COUNT);
+  for (let i = 0; i < flags.others; i++) await cluster.submit(serviceJob(`other-${i}`, "service"));
+  const countHealthy = () => cluster.countHealthy("following") + cluster.countHealthy("service");
+  await cluster.until("healthy jobs", () => countHealthy() === (flags.jobs + flags.others) * SERVICE_COUNT);
 
-  const secondsOf = async (...source: string[]) => {
+  const secondsOf = async (source: string[], variables: Record<string, string> = env) => {
+    ofCommand.tallies.clear();
     const startedAtMs = performance.now();
-    const { code, stdout, stderr } = await runCli(["cluster", "explain", ...source], env);
-    const following = stdout.match(/^following-\d+ .* yes$/gm)?.length;
-    if (code !== 0 || following !== flags.jobs) throw new Error(`Not all jobs follow:\n${stdout}${stderr}`);
+    const { code, stdout, stderr } = await runCli(["cluster", "explain", ...source], variables);
+    const listed = stdout.match(/^(following|other)-\d+ (?!.*blocked)/gm)?.length;
+    if (code !== 0 || listed !== flags.jobs + flags.others)
+      throw new Error(`Jobs are missing or blocked:\n${stdout}${stderr}`);
     return (performance.now() - startedAtMs) / 1_000;
   };
   const rows = [];
   for (let round = 1; round <= flags.rounds; round++) {
     await sleep(REST_MS);
-    const consulS = await secondsOf("--consul");
+    const nomadS = await secondsOf([], { NOMAD_ADDR: env.NOMAD_ADDR });
+    const nomadRequests = ofCommand.total().requests;
+    const consulS = await secondsOf(["--consul"]);
+    const consulRequests = ofCommand.total().requests;
     sidecar.resetCounts();
-    const sidecarS = await secondsOf("--grpc-addr", grpcAddress);
+    const sidecarS = await secondsOf(["--grpc-addr", grpcAddress]);
     const lists = sidecar.nomad.tallies.get("/v1/nodes")?.requests ?? 0;
     const { requests, bytes } = sidecar.nomad.total();
-    rows.push({ round, sidecarS, consulS, ratio: sidecarS / consulS, lists, requests, mb: bytes / 1e6 });
+    const ofDirect = { nomadS, nomadRequests, consulS, consulRequests };
+    rows.push({ round, ...ofDirect, sidecarS, ratio: sidecarS / consulS, lists, requests, mb: bytes / 1e6 });
   }
   return rows;
 }
@@ -69,14 +79,17 @@ async function measure(flags: typeof DEFAULTS, signal: AbortSignal): Promise<Rep
   const daemons = [new Daemon("leader", cluster, run), new Daemon("sidecar", cluster, run)] as const;
   try {
     return {
-      title: `cluster explain on Nomad ${nomad.version}: ${flags.nodes} nodes, ${flags.jobs} following jobs`,
+      title: `cluster explain on Nomad ${nomad.version}: ${flags.nodes} nodes, ${flags.jobs} following jobs, ${flags.others} others`,
       method:
-        "Method: each round runs the command with --consul, and then through a sidecar, which is cold in the first round.\n" +
+        "Method: each round runs the command with only Nomad, with --consul, and through a sidecar, which is cold at first.\n" +
         "The last three columns count what the sidecar asks of Nomad meanwhile.",
       columns: [
         { key: "round", heading: "Round" },
-        { key: "sidecarS", heading: "Sidecar, s", digits: 1 },
+        { key: "nomadS", heading: "Only Nomad, s", digits: 1 },
+        { key: "nomadRequests", heading: "Its requests" },
         { key: "consulS", heading: "--consul, s", digits: 1 },
+        { key: "consulRequests", heading: "Its requests to Nomad" },
+        { key: "sidecarS", heading: "Sidecar, s", digits: 1 },
         { key: "ratio", heading: "Ratio", digits: 2 },
         { key: "lists", heading: "Lists of nodes" },
         { key: "requests", heading: "Requests" },

@@ -129,7 +129,9 @@ step("cluster explain shows which job is in a dry run", async () => {
     );
   }
   await eventually(async () => {
-    expect(await lab.run("hypercore cluster explain")).toMatch(/^dry .* dry run$[^]*^twin .* yes$/m);
+    const table = await lab.run("hypercore cluster explain");
+    expect(table).toMatch(/^dry .* dry run$/m);
+    expect(table).toMatch(/^twin .* (nothing to do|moves at .*)$/m);
     for (const job of ["dry", "twin"]) {
       const healthy = (await allocationsOf(job)).filter(({ DeploymentStatus }) => DeploymentStatus?.Healthy);
       expect(healthy).toHaveLength(3);

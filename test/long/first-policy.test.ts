@@ -135,7 +135,7 @@ step("a job with two policies follows once it has only one", async () => {
     await lab.run("hypercore policy render near-pg --no-spread; hypercore policy render near-redis --no-spread"),
   );
   expect(await hypercore("cluster explain shop")).toContain(ONE_SERVICE);
-  await runFollower("shop", await lab.run(advised(await hypercore("cluster explain"), "hypercore policy render")));
+  await runFollower("shop", await lab.run(advised(await hypercore("cluster explain shop"), "hypercore policy render")));
   await eventually(
     async () =>
       expect(await hypercore("cluster explain shop")).toContain(

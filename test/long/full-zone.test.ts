@@ -193,7 +193,7 @@ independentCase("`cluster explain` names a job with the blocks of release 0.12, 
   note(text);
   expect(text).toMatch(new RegExp(`^old: Warning: .*\`hypercore policy render ${POLICY} --spread`, "m"));
   const { jobs } = JSON.parse(await lab.run("hypercore cluster explain --consul --json")) as { jobs: JobExplanation[] };
-  expect(jobs.map(({ job, groups }) => `${job} ${groups[0]?.blocks}`)).toEqual([
+  expect(jobs.flatMap(({ job, groups: [first] }) => (first?.blocks ? `${job} ${first.blocks}` : []))).toEqual([
     "old mixed",
     "web-plain plain",
     "web-spread spread",

@@ -124,8 +124,10 @@ describe("cluster explain", () => {
     expect(await hostsOf("gateway")).toContain("host-6");
     await hostsOf("shop");
     const overview = await explain();
-    expect(overview).toMatch(/^gateway .* [0-2] of 3 +no\nrender .* [01] of 2 +no\nshop .* 3 of 3 +yes\n\n/m);
-    expect(overview).toMatch(/^gateway: The job may use all node pools.*\nrender: .*\$\{node.class\} = worker/m);
+    expect(overview).toMatch(/^gateway .* [0-2] of 3 on best +blocked: ranks do not fit$/m);
+    expect(overview).toMatch(/^render .* [01] of 2 on best +not selected$/m);
+    expect(overview).toMatch(/^shop .* 3 of 3 on best +nothing to do$/m);
+    expect(overview).toMatch(/^ranks do not fit: gateway and render\n.*The job may use all node pools/m);
     expect(overview).not.toContain("filler");
   });
 
@@ -163,10 +165,12 @@ describe("cluster explain", () => {
     await hostsOf("shop");
     const { groups } = JSON.parse(await explain("shop --json")) as JobExplanation;
     expect(groups).toMatchObject([{ deploymentWait: null, copies: Array(3).fill({ isCanary: false }) }]);
-    await eventually(
-      async () => expect(await explain()).toMatch(/3 of 3 +yes\n.* 2 of 2 +no\n.* 3 of 3 +yes\n$/),
-      PATIENTLY,
-    );
+    await eventually(async () => {
+      const overview = await explain();
+      expect(overview.match(/^\w+(?= .* 3 of 3 on best +nothing to do$)/gm)?.sort()).toEqual(["gateway", "shop"]);
+      expect(overview).toMatch(/^render .* 2 of 2 on best +not selected$/m);
+      expect(overview).not.toContain("ranks do not fit");
+    }, PATIENTLY);
   });
 });
 

@@ -148,7 +148,7 @@ describe("jobs with the blocks of near-db", () => {
     expect(await explain("single")).toContain("A single allocation is down during a move");
     expect(await explain("plain")).toContain("ibrl_follow_ranks");
     expect(await explain("periodic")).toContain("This job launches child jobs");
-    expect((await reader().run("cluster", "explain", "db")).stdout).toContain("does not use a placement policy");
+    expect((await reader().run("cluster", "explain", "db")).stdout).toMatch(/^Policy +none$/m);
     reader().env["NOMAD_ADDR"] = `http://${zoned.leader.address}:4646`;
     const direct = await reader().json<JobExplanation>("cluster", "explain", "api", "--namespace=shop", "--consul");
     delete reader().env["NOMAD_ADDR"];

@@ -92,20 +92,22 @@ step(
     await runJob("shop", { job: `namespace = "prod"\n${job}` });
     await runJob("front", { task: template(upstreams) });
     expect(await explain("shop --namespace prod")).not.toContain(FOLLOWS);
-    await eventually(async () => expect(await explain()).toMatch(/prod\/shop: .*--follow-namespace prod/), MINUTES);
+    await eventually(
+      async () => expect(await explain()).toMatch(/no permission: prod\/shop\n.*--follow-namespace prod/),
+      MINUTES,
+    );
     await eventually(async () => expect(await explain("api")).toContain("restart the job front"), MINUTES);
 
     const [all, api, shop] = [await explain(), await explain("api"), await explain("shop --namespace prod")];
     report([all, api, shop].join("\n"));
-    for (const text of [all, api]) {
-      expect(text).toMatch(/Running allocations are not moved\. .*Add a check/);
-      expect(text).toContain('Add shutdown_delay = "20s" to the task "main"');
-      expect(text).toMatch(/restart the job front, .*change_mode = "signal"/);
-    }
+    expect(all).toMatch(/^api .* blocked: no health check$[^]*Add a check/m);
+    expect(api).toMatch(/Running allocations are not moved\. .*Add a check/);
+    expect(api).toContain('Add shutdown_delay = "20s" to the task "main"');
+    expect(api).toMatch(/restart the job front, .*change_mode = "signal"/);
     expect(shop).toContain("hypercore install --follow-namespace prod");
     expect(shop).not.toContain(FOLLOWS);
     await runJob("front", { task: template(upstreams, 'change_mode = "signal"\nchange_signal = "SIGCONT"') });
-    expect(await explain()).not.toContain("front");
+    await eventually(async () => expect(await explain("api")).not.toContain("front"), MINUTES);
     await lab.run("nomad job stop -detach -purge front");
     // A group without a service needs neither a check nor a delay.
     await runJob("api", { job, task: secret });

@@ -113,8 +113,9 @@ step("spares a group's only passing allocation, and follows once the others pass
     }, WAIT);
     await sleep(35_000);
     expect((await stopsSince(0)).join("\n")).not.toContain("job api-");
-    const text = await explain();
-    report(text + (await explain("api-nomad")));
+    expect((await explain()).match(/^api-\w+ .* blocked: health$/gm)).toHaveLength(2);
+    const text = (await explain("api-consul")) + (await explain("api-nomad"));
+    report(text);
     for (const { ID, NodeName } of broken)
       expect(text).toContain(`${ID.slice(0, 8)} on ${NodeName} fails a check (ready)`);
 
@@ -132,7 +133,7 @@ step("lowers the rank of a node where nothing starts, and pauses its moves", () 
       await eventually(async () => expect((await ledger()).lastFailure).toBeDefined(), WAIT);
       const failure = (await ledger()).lastFailure!;
       await eventually(async () => {
-        const text = await explain();
+        const text = await explain(failure.jobId);
         expect(text).toMatch(/1 allocation is missing\. Allocation \w+ failed on node-3/);
         expect(text).toContain("Moves to better-ranked nodes are paused");
         report(text);

@@ -40,8 +40,8 @@ describe("all shapes side by side", () => {
     await lab.expectWarnings();
     const list = await lab.run("hypercore cluster explain");
     process.stderr.write(list);
-    expect(list).toMatch(/^plain .* yes$/m);
-    expect(list.match(/^\S+(?= +app .* no$)/gm)).toEqual([
+    expect(list).toMatch(/^plain .* nothing to do$/m);
+    expect(list.match(/^\S+(?= +app .* (blocked: .*|turned off)$)/gm)?.sort()).toEqual([
       "bare-mesh",
       "before-listed",
       "before-tolerated",

@@ -78,7 +78,9 @@ export class ShapeLab extends InstallLab {
     await eventually(
       async () => {
         const { jobs } = JSON.parse(await this.run("hypercore cluster explain --json")) as { jobs: JobExplanation[] };
-        const found = jobs.map(({ job, groups: [app] }) => [job, [app?.warnings, app?.moveNotes]]);
+        const found = jobs.flatMap(({ job, groups: [app] }) =>
+          app?.policy ? [[job, [app.warnings, app.moveNotes]]] : [],
+        );
         expect(Object.fromEntries(found)).toEqual(Object.fromEntries(expected));
       },
       { timeoutMs: 180_000, everyMs: 10_000 },

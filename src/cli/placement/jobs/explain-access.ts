@@ -12,15 +12,15 @@ export const NEEDED_ACCESS = [
   "  NOMAD_TOKEN        A token with node:read, and with list-jobs and read-job in the job's namespace.",
 ].join("\n");
 
-const ONLY_NOMAD = "Only Nomad was read, so the output leaves out what IBRL does.";
+const ONLY_NOMAD = "Only Nomad was read, so the output leaves out what IBRL does";
 
 /** Returns a note if the error means that IBRL is not installed or not within reach, which leaves Nomad to read. */
 export function onlyNomadNote(error: unknown, command: CommandFlags): string | undefined {
   if (!(error instanceof ApiError || error instanceof AgentError)) return undefined;
-  if (error.code === "not-named") return `${ONLY_NOMAD} If IBRL is installed, set CONSUL_HTTP_ADDR.`;
+  if (error.code === "not-named") return `${ONLY_NOMAD}. If IBRL is installed, set CONSUL_HTTP_ADDR.`;
   const { message } = describeFailure(error, command);
-  if (error.code === "unreachable") return `${ONLY_NOMAD} ${message.split("\n")[0]}`;
-  return error.code === "permission" ? `${ONLY_NOMAD} ${message}\n${NEEDED_ACCESS}` : undefined;
+  if (error.code === "unreachable") return `${ONLY_NOMAD}: ${message.split("\n")[0]}`;
+  return error.code === "permission" ? `${ONLY_NOMAD}: ${message}\n${NEEDED_ACCESS}` : undefined;
 }
 
 /** Extends the message of a missing connection or permission, and keeps its code. */

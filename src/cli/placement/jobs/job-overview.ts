@@ -31,9 +31,10 @@ interface Remedy {
 
 const [RED, GREEN, YELLOW] = [31, 32, 33];
 
+/** Names are never cut, because those of related jobs often differ only in their ends. */
 const COLUMNS: Columns<Row> = {
-  job: { isLeftAligned: true, shrinkOrder: 4, cell: ({ job, group }) => groupLabel({ ...job, groups: [] }, group) },
-  label: { heading: "JOB", isLeftAligned: true, shrinkOrder: 4 },
+  job: { isLeftAligned: true, cell: ({ job, group }) => groupLabel({ ...job, groups: [] }, group) },
+  label: { heading: "JOB", isLeftAligned: true },
   group: { isLeftAligned: true, dropOrder: 2, cell: ({ group }) => group.group },
   places: {
     heading: "RUNS IN",

@@ -79,7 +79,8 @@ function stateOf(
   if (mode === undefined && inputs.isLeaderless) return null;
   const state = moveStateOf({
     mode,
-    balance,
+    // A group that only follows is not expected to move for its own spreads.
+    balance: rebalanceMode === undefined && group.rebalancing?.uneven ? null : balance,
     isTurnedOff: isTurnedOff || group.obstacleCode === "opted-out",
     obstacle: obstacleInJob(ranking, follows) ?? obstacleInCluster(ranking, explained, inputs),
     hold: holdOf(ranking),

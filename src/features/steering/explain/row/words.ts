@@ -84,11 +84,10 @@ export function placesText(places: readonly Place[]): string {
   const named = (all: readonly Place[]) => all.map(({ name, count }) => `${name} ${count}`).join(", ");
   if (used.length === 0) return "none running";
   if (places.length <= MAX_NAMED_PLACES) return named(places);
-  const counts = used.map(({ count }) => count);
-  const range = [...new Set([Math.min(...counts), Math.max(...counts)])].join(" to ");
-  const empty = places.length - used.length;
-  const summary = used.length < MAX_NAMED_PLACES ? named(used) : `${range} each in ${used.length} places`;
-  return empty === 0 ? summary : `${summary}, ${empty} empty`;
+  if (used.length <= 2) return `${named(used)}, ${places.length - used.length} empty`;
+  const most = Math.max(...used.map(({ count }) => count));
+  const isUniform = used.every(({ count }) => count === most);
+  return `${isUniform ? `${most} each` : `up to ${most}`} in ${used.length} of ${places.length} places`;
 }
 
 export function nearnessText({ to, count, total }: Nearness): string {

@@ -653,7 +653,7 @@ describe("a crowded client", () => {
     const setting = { ...ZONED, onNodes: [1, 1, 3, 4], group: { ...SPREAD, Count: 4 } };
     expect(await explained(setting)).toContain("Note: node-1 runs 2");
     expect(await rowOf(setting)).toMatchObject({
-      "RUNS IN": "node-1 2, node-3 1, node-4 1, 2 empty",
+      "RUNS IN": "up to 2 in 3 of 5 places",
       BALANCE: "crowded client",
     });
   });

@@ -48,8 +48,8 @@ describe("placesText", () => {
   test.each([
     { used: ["zone-b", "zone-b"], usable: ["zone-b", "zone-a"], text: "zone-a 0, zone-b 2" },
     { used: nodes(10, 2, 2), usable: TWELVE_NODES, text: "node-2 2, node-10 1, 10 empty" },
-    { used: nodes(1, 1, 1, 2, 3, 4), usable: TWELVE_NODES, text: "1 to 3 each in 4 places, 8 empty" },
-    { used: TWELVE_NODES, usable: [], text: "1 each in 12 places" },
+    { used: nodes(1, 1, 1, 2, 3, 4), usable: TWELVE_NODES, text: "up to 3 in 4 of 12 places" },
+    { used: TWELVE_NODES, usable: [], text: "1 each in 12 of 12 places" },
     { used: [], usable: ["zone-a"], text: "none running" },
   ])("says $text", ({ used, usable, text }) => {
     expect(placesText(placesOf(used, usable))).toBe(text);
