@@ -29,9 +29,13 @@ testUnless(missing("chromium"))(
       await see("2 of 3 allocations run beside primary.postgres in zone-a.");
       // Other local clusters may run at the same time.
       await run(`${failOver} DIRECTORY`);
-      await see(/ beside primary\.postgres in zone-b\. One is moving\.$/);
+      await see(/ beside primary\.postgres in zone-b\. One allocation is moving\.$/);
       await see("2 of 3 allocations run beside primary.postgres in zone-b.");
-      await see(/an allocation left node-\d to follow the ranks/);
+      await page
+        .locator(".moves tr", { hasText: /api.*too few near the target/ })
+        .first()
+        .waitFor();
+      await page.locator(".moves tr", { hasText: /primary\.postgres.*failover/ }).waitFor();
       const stdout = await run("DIRECTORY/nomad job allocs -json api");
       const wanted = (JSON.parse(stdout) as { DesiredStatus: string; NodeName: string }[]).filter(
         ({ DesiredStatus }) => DesiredStatus === "run",

@@ -4,12 +4,14 @@
  */
 import { NomadError, type SendNomadCall } from "../../src/agents/nomad/call.js";
 import { steeringCalls } from "../../src/agents/nomad/steering/calls.js";
+import { NO_SELECTION } from "../../src/agents/nomad/steering/selection.js";
 import { userJobCalls } from "../../src/agents/nomad/user-jobs.js";
 import type { NodeState } from "../../src/beacon/records/record.js";
 import { leaderLockKey } from "../../src/features/placement/leader/leader-lock.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../src/features/placement/leader/pause.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
+import { type Failover, failoversKey } from "../../src/features/placement/targets/stored-failovers.js";
 import { type AllocationMove, encodeLedger, type Ledger } from "../../src/features/steering/ledger.js";
 import { guardSpread, rankAffinities } from "../../src/features/steering/ranks/blocks.js";
 import type { RankStatus } from "../../src/features/steering/ranks/rank-status.js";
@@ -23,10 +25,11 @@ export interface ShownJob {
   hosts: readonly number[];
   /** The group's count. Allocations beyond it are replacements that have just been placed. */
   count?: number;
-  policy?: string;
-  follows?: boolean;
-  /** The value of ibrl_rebalance. */
-  rebalance?: string;
+  /** With null, the job spreads over the racks instead of naming a policy. */
+  policy?: string | null;
+  /** By default, the job follows its policy, or else is rebalanced. */
+  meta?: Record<string, string>;
+  isDeploying?: boolean;
   index?: number;
   /** Further fields of the group. */
   group?: object;
@@ -40,7 +43,12 @@ export interface ShownPlacement {
   borrowers?: readonly number[];
   /** The hosts with the side `far`. */
   far?: readonly number[];
+  /** The `meta.rack` of host 1 and the following ones. */
+  racks?: readonly string[];
   statuses: readonly RankStatus[];
+  /** The entries of --rebalance. */
+  selected?: readonly string[];
+  failovers?: readonly Failover[];
   ledger?: Partial<Ledger>;
   pausedUntilMs?: number;
   hostWithoutNomad?: number;
@@ -109,50 +117,51 @@ export function placementSources(current: () => ShownPlacement | undefined) {
   };
 }
 
-function nomadResponse({ jobs, ranks, borrowers, far }: ShownPlacement, path: string, filter: string): unknown {
+function nomadResponse(shown: ShownPlacement, path: string, filter: string): unknown {
+  const { jobs, ranks, borrowers, far, racks } = shown;
+  const clients = ranks.map((_, i) => ({
+    ID: clientId(i + 1),
+    Name: `node-${i + 1}`,
+    Status: "ready",
+    SchedulingEligibility: "eligible",
+    Datacenter: "dc1",
+    ModifyIndex: 1,
+    Meta: { rack: racks?.[i] },
+  }));
   if (path === "/v1/jobs") return jobs.map(jobDocument);
+  if (path === "/v1/deployments")
+    return jobs
+      .filter(({ isDeploying }) => isDeploying)
+      .map(({ id }) => ({ JobID: id, Namespace: "default", Status: "running", TaskGroups: { g: {} } }));
+  if (path.startsWith("/v1/node/")) return clients.find(({ ID }) => path.endsWith(ID));
   if (path !== "/v1/nodes")
     return jobs.filter(({ id }) => path === `/v1/job/${encodeURIComponent(id)}`).map(jobDocument)[0];
-  const client = { Status: "ready", SchedulingEligibility: "eligible", Datacenter: "dc1" };
-  const matches = (host: number, rank: number) => {
+  const matches = (host: number) => {
+    // Every client meets every constraint.
+    if (filter === "" || filter.startsWith("not (")) return filter === "";
     if (filter.endsWith('"far"')) return far?.includes(host);
-    return filter.endsWith("in Meta") ? borrowers?.includes(host) : filter.endsWith(`"${rank}"`);
+    return filter.endsWith("in Meta") ? borrowers?.includes(host) : filter.endsWith(`"${ranks[host - 1]}"`);
   };
-  return ranks.flatMap((rank, i) =>
-    matches(i + 1, rank) ? { ...client, ID: clientId(i + 1), Name: `node-${i + 1}` } : [],
-  );
+  return clients.filter((_, i) => matches(i + 1));
 }
 
-function jobDocument({
-  id,
-  hosts,
-  count = hosts.length,
-  policy = "near-db",
-  follows = true,
-  rebalance,
-  index = 1,
-  group,
-}: ShownJob) {
+function jobDocument({ id, hosts, count = hosts.length, policy = "near-db", meta, index = 1, group }: ShownJob) {
+  const blocks =
+    policy === null
+      ? { Spreads: [{ Attribute: "${meta.rack}", Weight: 100 }] }
+      : { Affinities: rankAffinities(policy), Spreads: [guardSpread(policy)] };
+  const Meta = meta ?? { [policy === null ? "ibrl_rebalance" : "ibrl_follow_ranks"]: "true" };
   return nomadJob(id, ["serve"], {
-    job: {
-      Namespace: "default",
-      Version: 0,
-      JobModifyIndex: index,
-      Meta: { ibrl_follow_ranks: String(follows), ibrl_rebalance: rebalance },
-    },
-    group: {
-      Count: count,
-      Affinities: rankAffinities(policy),
-      Spreads: [guardSpread(policy)],
-      ReschedulePolicy: { Unlimited: true },
-      ...group,
-    },
+    job: { Namespace: "default", Version: 0, JobModifyIndex: index, Meta },
+    group: { Count: count, ReschedulePolicy: { Unlimited: true }, ...blocks, ...group },
   });
 }
 
-function leaderDocuments({ statuses, ledger, pausedUntilMs }: ShownPlacement) {
+function leaderDocuments({ statuses, selected = [], failovers, ledger, pausedUntilMs }: ShownPlacement) {
+  const selection = { ...NO_SELECTION, include: selected };
   return Object.entries({
-    [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, pausedUntilMs }),
+    [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, selection, pausedUntilMs }),
+    [failoversKey("dc1")]: JSON.stringify({ failovers }),
     [ledgerKey("dc1")]: encodeLedger({ notes: [], actions: [], ...ledger }),
     [pauseKey("dc1")]: JSON.stringify({ v: 1, untilMs: pausedUntilMs }),
   }).map(([name, text]) => ({ name, value: Buffer.from(text) }));

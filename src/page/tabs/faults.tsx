@@ -23,6 +23,7 @@ import { Outdated } from "../outdated.js";
 import { fetchJson, useResource } from "../requests.js";
 import { usePages } from "./lists.js";
 import { ActionList } from "./nomad.js";
+import { MovesLink } from "./placement/tables.js";
 import { cluster, incidents } from "../state.js";
 import { Sentence } from "../words.js";
 
@@ -40,6 +41,11 @@ export function Faults() {
       </ul>
       {more}
       {incidentsStatus.value.problem === undefined && <p class="none">{retentionText()}</p>}
+      {cluster.value?.jobsHidden === undefined && (
+        <p>
+          <MovesLink />
+        </p>
+      )}
     </>
   );
 }

@@ -1,5 +1,4 @@
-/** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions. */
-import { useState } from "preact/hooks";
+/** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions besides moves. */
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
 import { actionText, nomadStatusLines } from "../../cli/faults/nomad-status.js";
@@ -8,6 +7,7 @@ import { Outdated } from "../outdated.js";
 import { fetchJson, Resource } from "../requests.js";
 import { cluster } from "../state.js";
 import { Sentence } from "../words.js";
+import { usePages } from "./lists.js";
 
 /** The newest action comes first. */
 type NomadReport = NomadStatus & { actions: readonly IncidentAction[] };
@@ -35,9 +35,9 @@ function Report(report: NomadReport) {
   const lines = nomadStatusLines(report, atMs);
   const whoLeads = leader === null ? "No placement leader is known" : `${leader} is the placement leader`;
   const idle = `${whoLeads}. Bad nodes stay eligible, because the setting nomad-eligibility is off.`;
+  const { rows, more } = usePages(actions, FIRST_ACTIONS);
   return (
     <>
-      <RecentActions title="Recent moves of all jobs" actions={actions.filter(isMove)} />
       <h3>Placement leader</h3>
       <ul>
         {(lines.length > 0 ? lines : [idle]).map((line) => (
@@ -46,30 +46,8 @@ function Report(report: NomadReport) {
           </li>
         ))}
       </ul>
-      <RecentActions title="Other actions" actions={actions.filter((action) => !isMove(action))} />
-    </>
-  );
-}
-
-function isMove({ what }: IncidentAction): boolean {
-  return what === "moved" || what === "followed";
-}
-
-function actionSentence(action: IncidentAction): string {
-  if (!isMove(action) || action.isDryRun) return `${action.node}: ${actionText(action)}.`;
-  return `an allocation left ${action.node}${action.what === "followed" ? " to follow the ranks" : ""}.`;
-}
-
-function RecentActions({ title, actions }: { title: string; actions: readonly IncidentAction[] }) {
-  const [maxRows, setMaxRows] = useState(FIRST_ACTIONS);
-  if (actions.length === 0) return null;
-  return (
-    <>
-      <h3>{title}</h3>
-      <ActionList actions={actions.slice(0, maxRows)} />
-      {actions.length > maxRows && (
-        <button onClick={() => setMaxRows(Infinity)}>{actions.length - maxRows} more</button>
-      )}
+      <ActionList actions={rows} />
+      {more}
     </>
   );
 }
@@ -80,7 +58,8 @@ export function ActionList({ actions }: { actions: readonly IncidentAction[] }) 
     <ul class="actions">
       {actions.map((action) => (
         <li key={`${action.atMs} ${action.node} ${action.what} ${action.reason}`}>
-          {formatUtcTime(action.atMs, nowMs)} UTC, {actionSentence(action)} <span class="quiet">{action.reason}</span>
+          {formatUtcTime(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
+          <span class="quiet">{action.reason}</span>
         </li>
       ))}
     </ul>

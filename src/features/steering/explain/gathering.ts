@@ -133,9 +133,7 @@ export function remoteWarning(
   decision: Decision | undefined,
   context: GatheringContext,
 ): string | undefined {
-  const { hasSideSpread, hasUnreadConstraints } = ranking.group;
-  if (!hasSideSpread || hasUnreadConstraints || decision === undefined || onlySide(ranking, context) === "far")
-    return undefined;
+  if (!ranking.group.hasSideSpread || decision === undefined || onlySide(ranking, context) === "far") return undefined;
   const good = context.allowed.filter(({ rank }) => isGood(rank));
   return otherRegionWarning(decision, new Set(good.map((client) => nameOf(client, context))));
 }

@@ -47,6 +47,8 @@ export interface RankedJobReaderDeps {
   /** Without it, no allocation's health is read. */
   health?: HealthReader | undefined;
   dependents: Pick<DependentJobs, "obstacles">;
+  /** Takes the place of readClientRanks(), for a caller that caches the ranks. */
+  ranks?: (policy: string) => Promise<ClientRank[]>;
 }
 
 /** What IBRL knows beyond Nomad. */
@@ -237,7 +239,11 @@ export class RankedJobReader {
   }
 
   #ranks(policy: string): Promise<ClientRank[]> {
-    return cached(this.#ranksByPolicy, policy, () => readClientRanks(this.deps.steering, policy));
+    return cached(
+      this.#ranksByPolicy,
+      policy,
+      () => this.deps.ranks?.(policy) ?? readClientRanks(this.deps.steering, policy),
+    );
   }
 
   async #judge(requirements: readonly NodeRequirement[]): Promise<RankedGroup["requirements"]> {

@@ -97,8 +97,6 @@ const groupFields = {
   isDryRun: optional(boolean),
   /** Absent if no affinity names a rank. */
   blocks: optional(checked<RenderedBlocks>("a name", (name) => typeof name === "string")),
-  /** True if the job has constraints that `requirements` leaves out, as in the web UI. */
-  hasUnreadConstraints: optional(boolean),
   /** True if an active deployment covers the group. */
   isDeploying: optional(boolean),
   rebalancing: optional(object(rebalancingFields)),

@@ -1,22 +1,27 @@
-/** Shows where the jobs of one policy run, what moves, and why the rest stays. */
+/** Shows where the jobs run, what IBRL does about each, and what it has moved. */
+import { signal } from "@preact/signals";
 import { rankStatusWarnings } from "../../../cli/placement/policies/rank-warnings.js";
-import type { PagePlacement, PolicyPicture } from "../../../features/steering/api/placement/fields.js";
+import type { PagePlacement, Picture } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 import { changeView, view } from "../../address/router.js";
 import { Outdated, ReadAt } from "../../outdated.js";
 import { fetchJson, useResource } from "../../requests.js";
 import { Sentence } from "../../words.js";
+import { Filter } from "../lists.js";
 import { LeaderReport } from "../nomad.js";
 import { homeZones, leadingSentence } from "./sentence.js";
+import { JobTable, matchingRows, MoveTable } from "./tables.js";
 import { Zones } from "./zones.js";
 
 const POLL_INTERVAL_MS = 2_000;
-const MAX_NAMED_JOBS = 5;
+const MIN_ROWS_TO_FILTER = 5;
 const FIRST_COMMANDS = [
   "hypercore policy put near-pg --near primary.postgres",
   "hypercore policy render near-pg    # prints three blocks: paste them into your job file",
   "nomad job run api.nomad.hcl",
 ];
+
+const filter = signal("");
 
 export function Placement() {
   const { policy } = view.value;
@@ -29,46 +34,41 @@ export function Placement() {
       {placement === undefined ? (
         <ReadAt status={status} waiting="Reading the jobs …" />
       ) : (
-        <Overview {...placement} wanted={policy} />
+        <Overview placement={placement} wanted={policy} />
       )}
       <LeaderReport />
       <p class="limits">
-        {placement?.scope === "following" && (
-          <Sentence text="Only jobs with `ibrl_follow_ranks` or `ibrl_rebalance` are shown. `hypercore ui` with `NOMAD_ADDR` also finds the others. " />
-        )}
-        {placement?.picture?.target !== undefined &&
-          "If the database's host has no sidecar, round trips are measured to the nodes in its zone instead. "}
-        <Sentence text="This tab does not read health checks or constraints, but `hypercore cluster explain` does." />
+        <Sentence text="`hypercore cluster explain JOB` gives a job's details and remedies, and also reads its health checks. " />
+        {placement?.scope === "following" && "Only the jobs that IBRL may move are shown. "}
+        {placement?.picture.target !== undefined &&
+          "If the database's host has no sidecar, round trips are measured to the nodes in its zone instead."}
       </p>
     </div>
   );
 }
 
-function Overview({
-  policies,
-  rebalanced,
-  scope,
-  gaps,
-  picture,
-  wanted,
-}: PagePlacement & { wanted: string | undefined }) {
+function Overview({ placement, wanted }: { placement: PagePlacement; wanted: string | undefined }) {
+  const { policies, scope, gaps, pauses, rows, moves, picture } = placement;
   // The server responds to an unknown name with its first policy.
-  if (wanted !== undefined && wanted !== picture?.policy)
+  if (wanted !== undefined && wanted !== picture.policy)
     return (
       <Lead text={`The policy ${wanted} does not rank the nodes.`} policies={[wanted, ...policies]} chosen={wanted} />
     );
+  const found = matchingRows(rows, filter.value);
   return (
     <>
-      <Lead
-        text={picture === undefined ? "No policy ranks the nodes yet." : leadingSentence(picture, scope)}
-        policies={policies}
-        chosen={picture?.policy}
-      />
-      {picture !== undefined && <Zones {...picture} />}
-      {picture !== undefined && <Reasons {...picture} />}
-      <Lines title="Rebalanced jobs" lines={rebalanced.map(sharedLine)} />
-      <Lines title="Not shown" lines={gaps} />
-      {(picture === undefined || (picture.groups === 0 && scope !== "none")) && <FirstSteps />}
+      {(Math.max(rows.length, moves.length) >= MIN_ROWS_TO_FILTER || filter.value !== "") && (
+        <Filter text={filter} what="jobs and moves" example="web blocked" />
+      )}
+      <Lead text={leadingSentence(placement)} policies={policies} chosen={picture.policy} />
+      {[...pauses, ...rankWarnings(picture), ...gaps].map((line) => (
+        <p key={line} class="note">
+          <Sentence text={line} />
+        </p>
+      ))}
+      <Zones {...picture} labels={found.length < rows.length ? found.map(({ label }) => label) : undefined} />
+      {rows.length > 0 ? <JobTable found={found} total={rows.length} /> : scope !== "none" && <FirstSteps />}
+      <MoveTable moves={moves} filter={filter.value} />
     </>
   );
 }
@@ -91,51 +91,26 @@ function Lead({ text, policies, chosen }: { text: string; policies: readonly str
   );
 }
 
-function Reasons(picture: PolicyPicture) {
-  const { policy, status, stays, advice, pauses } = picture;
-  const warnings = rankStatusWarnings(policy, status);
+function rankWarnings(picture: Picture): readonly string[] {
+  if (picture.policy === undefined) return [];
+  const warnings = rankStatusWarnings(picture.policy, picture.status);
   const homeRanks = homeZones(picture).flatMap(({ nodes }) => nodes.flatMap(({ rank }) => rank ?? []));
   const lag = "No node near the database has the best rank. After a failover, the ranks take about a minute to change.";
-  const isBehind = homeRanks.length > 0 && !homeRanks.includes(RANK.best);
-  return (
-    <>
-      <Lines title="Paused" lines={pauses} />
-      <Lines title="Ranks" lines={isBehind ? [lag, ...warnings] : warnings} />
-      <Lines title="Why allocations stay" lines={stays.map(sharedLine)} />
-      <Lines title="What to check" lines={advice.map(sharedLine)} />
-    </>
-  );
-}
-
-function sharedLine({ labels, reason }: PolicyPicture["stays"][number]): string {
-  const more = labels.length - MAX_NAMED_JOBS;
-  return `${labels.slice(0, MAX_NAMED_JOBS).join(", ")}${more > 0 ? ` and ${more} more` : ""}: ${reason}`;
+  return homeRanks.length > 0 && !homeRanks.includes(RANK.best) ? [lag, ...warnings] : warnings;
 }
 
 function FirstSteps() {
   return (
     <>
+      <h3>Rebalance your jobs</h3>
+      <p>
+        <Sentence text="Run `hypercore install --rebalance NAMESPACE`. IBRL then spreads that namespace's jobs out again after an outage." />
+      </p>
       <h3>Put a job beside its database</h3>
       <p>
         <Sentence text="Replace `primary.postgres` with your database's `TAG.SERVICE` in Consul." />
       </p>
       <pre>{FIRST_COMMANDS.join("\n")}</pre>
-    </>
-  );
-}
-
-function Lines({ title, lines }: { title: string; lines: readonly string[] }) {
-  if (lines.length === 0) return null;
-  return (
-    <>
-      <h3>{title}</h3>
-      <ul>
-        {lines.map((line) => (
-          <li key={line}>
-            <Sentence text={line} />
-          </li>
-        ))}
-      </ul>
     </>
   );
 }

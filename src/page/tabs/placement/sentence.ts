@@ -3,37 +3,68 @@ import { listText } from "../../../base/text/figure-text.js";
 import type {
   PageAllocation,
   PagePlacement,
-  PolicyPicture,
+  PageRow,
+  Picture,
   RankedNode,
 } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 
-export function leadingSentence(picture: PolicyPicture, scope: PagePlacement["scope"]): string {
-  // The ranks that Nomad still shows would make the jobs look well placed.
-  if (picture.status?.problem !== undefined) return `IBRL cannot update the ranks of the policy ${picture.policy}.`;
-  if (picture.groups === 0) return withoutJobs(picture, scope);
+export function leadingSentence(placement: PagePlacement): string {
+  const { pause, pauses, rows, picture } = placement;
   const nodes = picture.zones.flatMap((zone) => zone.nodes);
   const moving = countOn(nodes, "leaving");
-  const moves = moving === 1 ? "One is moving." : `${moving} are moving.`;
-  return moving === 0 ? placeSentence(picture, nodes) : `${placeSentence(picture, nodes)} ${moves}`;
+  const blocked = rows.filter(({ state }) => state?.code === "blocked").length;
+  const follows = picture.policy !== undefined && rows.some(({ policy }) => policy === picture.policy);
+  const paused =
+    pause === undefined
+      ? "Some moves are paused."
+      : pause.isConfirmed
+        ? "Moves are paused."
+        : "A pause is not confirmed.";
+  return [
+    pauses.length > 0 && paused,
+    // The ranks that Nomad still shows would make the jobs look well placed.
+    picture.status?.problem !== undefined
+      ? `IBRL cannot update the ranks of the policy ${picture.policy}.`
+      : follows
+        ? placeSentence(picture, rows)
+        : (balanceSentence(rows) ?? withoutJobs(placement)),
+    moving > 0 && (moving === 1 ? "One allocation is moving." : `${moving} allocations are moving.`),
+    blocked > 0 && (blocked === 1 ? "One job is blocked." : `${blocked} jobs are blocked.`),
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
-function withoutJobs(picture: PolicyPicture, scope: PagePlacement["scope"]): string {
+/** Counts only the groups without a policy. Returns undefined if there is none. */
+function balanceSentence(all: readonly PageRow[]): string | undefined {
+  const rows = all.filter(({ policy }) => policy === null);
+  const even = rows.filter(({ balance }) => balance === "even").length;
+  if (rows.length === 0) return undefined;
+  if (rows.every(({ balance }) => balance === "unknown")) return "The balance of the jobs is unknown.";
+  if (even > 1 && even === rows.length) return `All ${even} rebalanced jobs are even.`;
+  return `${even} of ${rows.length} rebalanced ${rows.length === 1 ? "job" : "jobs"} ${even === 1 ? "is" : "are"} even.`;
+}
+
+function withoutJobs({ picture, scope }: PagePlacement): string {
   const home = homeZones(picture).map(({ name }) => name);
-  const jobs = {
-    all: `No job uses the policy ${picture.policy}.`,
-    following: `No job follows the policy ${picture.policy}.`,
-    none: "The jobs cannot be read.",
-  }[scope];
+  const jobs =
+    scope === "none"
+      ? "The jobs cannot be read."
+      : picture.policy === undefined
+        ? "No job is selected for moves."
+        : `No job ${scope === "all" ? "uses" : "follows"} the policy ${picture.policy}.`;
   return home.length > 0 ? `${picture.target} is in ${listText(home)}. ${jobs}` : jobs;
 }
 
-function placeSentence(picture: PolicyPicture, nodes: readonly RankedNode[]): string {
+function placeSentence(picture: Picture, rows: readonly PageRow[]): string {
   const { policy, target, total } = picture;
   if (total === 0) return `No allocation runs with the policy ${policy}.`;
+  const nodes = picture.zones.flatMap((zone) => zone.nodes);
   const home = homeZones(picture);
+  const labels = new Set(rows.filter((row) => row.policy === policy).map(({ label }) => label));
   const share = (on: readonly RankedNode[]) => {
-    const count = countOn(on, "running");
+    const count = countOn(on, "running", labels);
     return `${count} of ${total} ${total === 1 ? "allocation" : "allocations"} ${count === 1 ? "runs" : "run"}`;
   };
   if (home.length > 0)
@@ -45,10 +76,12 @@ function placeSentence(picture: PolicyPicture, nodes: readonly RankedNode[]): st
 }
 
 /** Returns the database's zones. If all nodes share one zone, that says nothing about nearness. */
-export function homeZones({ zones }: PolicyPicture) {
+export function homeZones({ zones }: Picture) {
   return zones.length < 2 ? [] : zones.filter(({ name, targetHosts }) => name !== "" && targetHosts.length > 0);
 }
 
-function countOn(nodes: readonly RankedNode[], wanted: PageAllocation["state"]): number {
-  return nodes.flatMap(({ allocations }) => allocations).filter(({ state }) => state === wanted).length;
+function countOn(nodes: readonly RankedNode[], wanted: PageAllocation["state"], labels?: ReadonlySet<string>): number {
+  return nodes
+    .flatMap(({ allocations }) => allocations)
+    .filter(({ state, label }) => state === wanted && (labels?.has(label) ?? true)).length;
 }

@@ -4,33 +4,33 @@ import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { groupBy } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { rankWords } from "../../../cli/placement/jobs/rank-text.js";
-import type {
-  PageAllocation,
-  PageZone,
-  PolicyPicture,
-  RankedNode,
-} from "../../../features/steering/api/placement/fields.js";
+import type { PageAllocation, PageZone, Picture, RankedNode } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 import { cluster } from "../../state.js";
 import { compactLatencyText } from "../../words.js";
+import { compareNames } from "../lists.js";
 import { MoveArrows } from "./arrows.js";
 
 /** If any zone has more nodes, all zones show counts. */
 const MAX_UNFOLDED_NODES = 8;
 /** More allocations than this are counted by job. */
 const MAX_SINGLE_ALLOCATIONS = 6;
-const MAX_FOLDED_JOBS = 6;
+const MAX_NAMED_JOBS = 6;
 
-const collator = new Intl.Collator("en", { numeric: true });
-const byName = (a: RankedNode, b: RankedNode) => collator.compare(a.name, b.name);
+const byName = (a: RankedNode, b: RankedNode) => compareNames(a.name, b.name);
 
-export function Zones({ zones, target }: PolicyPicture) {
+/** With `labels`, only the allocations of those groups are drawn. */
+export function Zones({ zones, target, labels }: Picture & { labels: readonly string[] | undefined }) {
   const [opened, setOpened] = useState<string>();
   const isFolded = zones.some(({ nodes }) => nodes.length > MAX_UNFOLDED_NODES);
   return (
     <div class="zones">
       {zones.map((zone) => {
-        const { name, nodes, targetHosts } = zone;
+        const { name, targetHosts } = zone;
+        const nodes = zone.nodes.map((node) => ({
+          ...node,
+          allocations: node.allocations.filter(({ label }) => labels?.includes(label) ?? true),
+        }));
         const isOpen = !isFolded || opened === name;
         return (
           <div key={name} class={targetHosts.length > 0 ? "zone home" : "zone"}>
@@ -124,12 +124,9 @@ function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
     return (
       <li key={keyOf(same[0])} class="node">
         <p>
-          <strong>
-            {countText(same, "node")}, {countText(allocations, "allocation")}
-          </strong>{" "}
-          <RankWords rank={same[0].rank} isBorrowed={same[0].isBorrowed} />
+          <strong>{countText(same, "node")}</strong> <RankWords rank={same[0].rank} isBorrowed={same[0].isBorrowed} />
         </p>
-        <Allocations allocations={allocations} maxJobs={MAX_FOLDED_JOBS} />
+        <Allocations allocations={allocations} />
         {faulty.length > 0 && <p class="bad">{countText(faulty, "node")} with a fault</p>}
       </li>
     );
@@ -137,27 +134,29 @@ function RankCounts({ nodes }: Pick<PageZone, "nodes">) {
 }
 
 function RankWords({ rank, isBorrowed }: Pick<RankedNode, "rank" | "isBorrowed">) {
-  return <span>{rank === undefined ? "no known rank" : `rank ${rank}: ${rankWords(rank, isBorrowed)}`}</span>;
+  return rank === undefined ? null : <span>{`rank ${rank}: ${rankWords(rank, isBorrowed)}`}</span>;
 }
 
-function Allocations({ allocations, maxJobs = Infinity }: { allocations: PageAllocation[]; maxJobs?: number }) {
+function Allocations({ allocations }: { allocations: PageAllocation[] }) {
   const isCounted = allocations.length > MAX_SINGLE_ALLOCATIONS;
   const all = groupBy(
-    allocations.toSorted((a, b) => collator.compare(a.label, b.label)),
+    allocations.toSorted((a, b) => compareNames(a.label, b.label)),
     ({ id, label, state, move }) => (isCounted && move === undefined ? `${state} ${label}` : id),
   );
-  const hidden = all.filter(([{ move }]) => move === undefined).slice(maxJobs);
+  // The first few names of many would say nothing, so only the moves keep theirs.
+  const still = all.filter(([{ move }]) => move === undefined);
+  const summed = still.length > MAX_NAMED_JOBS ? still : [];
   return (
     <ul class="allocations">
+      {summed.length > 0 && <li class="many">{countText(summed.flat(), "allocation")}</li>}
       {all
-        .filter((same) => !hidden.includes(same))
+        .filter((same) => !summed.includes(same))
         .map(([one, ...others]) => (
           <li key={one.id} class={one.state} data-move={one.move?.id}>
             <b>{one.label}</b> {others.length > 0 && `× ${others.length + 1} `}
             {stateText(one)}
           </li>
         ))}
-      {hidden.length > 0 && <li class="more">and {hidden.flat().length} more</li>}
     </ul>
   );
 }

@@ -23,7 +23,9 @@ type SignedWorkload = Workload & { view: NodeView };
 /** The allowed skew between the leader's clock, which dates a move, and a Nomad server's, which dates the replacement. */
 const CLOCK_TOLERANCE_MS = 5_000;
 
-const groupKey = ({ namespace, jobId, group }: GroupName) => JSON.stringify([namespace, jobId, group]);
+export const groupKey = ({ namespace, jobId, group }: GroupName) => JSON.stringify([namespace, jobId, group]);
+
+export type AllocationFinder = ReturnType<typeof allocationFinder>;
 
 /** Returns a function that lists the allocations of a task group. */
 export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | undefined) {

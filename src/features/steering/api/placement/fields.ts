@@ -1,4 +1,6 @@
 /** Declares the JSON of /page/placement. The browser imports this file too. */
+import type { PauseStatus } from "../../../../beacon/diagnosis/summary/pause-status.js";
+import type { GroupRow } from "../../explain/row/row.js";
 import type { Rank } from "../../ranks/rank.js";
 import type { RankStatus } from "../../ranks/rank-status.js";
 
@@ -9,25 +11,45 @@ export interface PagePlacement {
   scope: "all" | "following" | "none";
   /** Sentences that name what could not be read. */
   gaps: string[];
-  /** Where each rebalanced group runs, and what the leader will do. It does not depend on the chosen policy. */
-  rebalanced: { labels: string[]; reason: string }[];
-  picture?: PolicyPicture;
+  /** An operator's pause. */
+  pause: PauseStatus | undefined;
+  /** A sentence for each pause, also for one after a failed replacement. */
+  pauses: readonly string[];
+  /** The groups that IBRL may move or that name a policy. Those that need a person come first. */
+  rows: PageRow[];
+  moves: PageMove[];
+  picture: Picture;
 }
 
-export interface PolicyPicture {
-  policy: string;
+/** A row of `cluster explain`, without the sentences of its reason, which can quote the job file. */
+export interface PageRow extends Omit<GroupRow, "places"> {
+  /** The job's name, with its namespace and group where those are needed. */
+  label: string;
+  policy: string | null;
+  /** Null if some allocations might run on a client without a sidecar. */
+  places: GroupRow["places"] | null;
+}
+
+/** A move of an allocation, or a failover of a policy's target. */
+export interface PageMove {
+  atMs: number;
+  label: string;
+  from: string | undefined;
+  to: string | undefined;
+  reason: string;
+  outcome: string;
+  look: "bad" | "degraded" | "failover" | undefined;
+}
+
+/** Has the groups of one policy, and those without any. */
+export interface Picture {
+  /** Undefined if there is no policy. */
+  policy: string | undefined;
   /** The policy's database, such as `primary.postgres`, if the leader knows where that is. */
   target: string | undefined;
   zones: PageZone[];
-  /** The number of task groups that name the policy. */
-  groups: number;
-  /** The number of allocations that those groups should have. */
+  /** The number of allocations that the policy's groups should have. */
   total: number;
-  /** Why allocations stay, with the groups to which each reason applies. */
-  stays: { labels: string[]; reason: string }[];
-  /** The warnings and notes of `cluster explain`, with the groups to which each applies. */
-  advice: { labels: string[]; reason: string }[];
-  pauses: readonly string[];
   /** Undefined if no leader ranks by the policy. */
   status: RankStatus | undefined;
 }
@@ -55,7 +77,7 @@ export interface RankedNode {
 
 export interface PageAllocation {
   id: string;
-  /** The job's name, with its namespace and group where those are needed. */
+  /** The label of its group's row. */
   label: string;
   state: "running" | "starting" | "leaving" | "arriving" | "failed" | "unknown";
   /** The same at both ends of a move: the ID of the stopped allocation, and the replacement's node once that is known. */

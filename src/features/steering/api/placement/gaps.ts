@@ -1,9 +1,9 @@
 /** Says what the tab "Placement" could not read, and what would help. */
+import { undefinedOnError } from "../../../../agents/agent-error.js";
 import type { NomadError } from "../../../../agents/nomad/api.js";
-import type { NodeView } from "../../../../beacon/trust/node-view.js";
-import type { ClientRank } from "../../explain/ranked-job.js";
+import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { RankStatus } from "../../ranks/rank-status.js";
-import type { KnownJobs } from "./nomad-cache.js";
+import type { KnownJobs, NomadCache } from "./nomad-cache.js";
 
 export function nomadGap(what: string, permission: string, { code }: NomadError): string {
   return code === "permission"
@@ -17,16 +17,19 @@ export function jobGaps({ jobs, unread, error }: KnownJobs): string[] {
   return unread === 0 ? [] : [`The latest version of ${count} has not been read yet.`];
 }
 
-export function workloadGaps(nodes: readonly NodeView[], clients: readonly ClientRank[]): string[] {
-  const reporting = new Set(nodes.map(({ state }) => state?.record.workloads && state.record.nomadNodeId));
-  const [first, ...others] = clients.filter(({ id }) => !reporting.has(id));
+/** Names the clients that can run allocations which no current record lists. Rejects with NomadError. */
+export async function workloadGaps(nodes: readonly NodeView[], nomad: NomadCache): Promise<string[]> {
+  const reporting = new Set(
+    nodes.filter(isCurrent).map(({ state }) => state?.record.workloads && state.record.nomadNodeId),
+  );
+  const [first, ...others] = (await nomad.clients()).filter(({ id, isReady }) => isReady && !reporting.has(id));
   if (first === undefined) return [];
-  const more = others.length === 0 ? "" : ` and ${others.length} more`;
-  return [`No sidecar reports the allocations on ${first.name ?? first.id}${more}.`];
+  const { name = first.id } = (await undefinedOnError("not-found", nomad.client(first.id))) ?? {};
+  return [`No sidecar reports the allocations on ${name}${others.length === 0 ? "" : ` and ${others.length} more`}.`];
 }
 
-export function targetGaps(selectors: readonly string[], status: RankStatus | undefined): string[] {
-  if (selectors.length === 0 || status?.targets === undefined || status.problem !== undefined) return [];
+export function targetGaps(status: RankStatus | undefined): string[] {
+  if (status?.targets === undefined || status.problem !== undefined) return [];
   return status.targets.length > 1
     ? [`Only the first of the policy's ${status.targets.length} targets is marked.`]
     : [];

@@ -4,22 +4,29 @@ import { NomadError } from "../../../../agents/nomad/api.js";
 import { READ_METHODS, type Routes } from "../../../../api/server/http-route.js";
 import type { ClusterCache } from "../../../../beacon/quality/cluster-cache.js";
 import { hasVisibleValues, type NodeView } from "../../../../beacon/trust/node-view.js";
+import type { Decision } from "../../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../../policy/node-warnings.js";
+import { pauseStatusIn } from "../../../placement/leader/pause.js";
 import { PlacementError } from "../../../placement/placement-error.js";
-import type { StoredDocument, StoredRecords } from "../../../placement/stored-records.js";
-import { selectorsOf, servicesOf } from "../../../placement/targets/target.js";
-import { leaderStateOf } from "../../explain/leader-state.js";
-import type { RankedJob } from "../../explain/ranked-job.js";
+import type { StoredRecords } from "../../../placement/stored-records.js";
+import { servicesOf } from "../../../placement/targets/target.js";
+import { type ClusterFacts, clusterFactsOf } from "../../explain/job-reader.js";
+import { type LeaderState, leaderStateOf } from "../../explain/leader-state.js";
+import { withLossyZones } from "../../explain/lossy-zones.js";
+import { urgencyOf } from "../../explain/row/row.js";
 import { NamedPolicies } from "../../ranks/policies/named-policies.js";
 import { isPattern } from "../../ranks/policies/ranked-names.js";
+import type { RankStatus } from "../../ranks/rank-status.js";
 import { decideForRanks, sitesOf } from "../../ranks/standings.js";
-import { withLossyZones } from "../../explain/lossy-zones.js";
+import type { Sites } from "../../sites/site-latencies.js";
 import { forPage } from "../ranking-routes.js";
+import { type AllocationFinder, allocationFinder, groupKey } from "./allocations.js";
 import type { PagePlacement } from "./fields.js";
 import { jobGaps, nomadGap, targetGaps, workloadGaps } from "./gaps.js";
-import { type KnownJobs, NomadCache, type NomadCacheDeps } from "./nomad-cache.js";
+import { completeJobs, groupsInLedger, groupsOf } from "./groups.js";
+import { movesOf } from "./moves.js";
+import { asNomadError, NomadCache, type NomadCacheDeps } from "./nomad-cache.js";
 import { pictureOf } from "./picture.js";
-import { rebalancedGroups } from "./rebalanced.js";
 
 export interface PlacementRouteDeps extends NomadCacheDeps {
   stored: Pick<StoredRecords, "policies" | "policy" | "policyBytes" | "eligibility">;
@@ -28,20 +35,19 @@ export interface PlacementRouteDeps extends NomadCacheDeps {
   cache?: ClusterCache;
 }
 
-/** One reading of the cluster, with the pictures that visitors have asked for since. */
+/** One reading of the cluster, with the responses that visitors have asked for since. */
 interface Snapshot {
   expiresAtMs: number;
-  nodes: NodeView[];
-  documents: StoredDocument[];
-  known: KnownJobs;
-  policies: string[];
-  rebalanced: PagePlacement["rebalanced"];
-  drawn: Map<string, Pick<PagePlacement, "picture" | "gaps">>;
+  overview: Omit<PagePlacement, "picture">;
+  draw: (policy: string | undefined) => Promise<PagePlacement>;
+  drawn: Map<string | undefined, PagePlacement>;
 }
 
+const BY_NAME = new Intl.Collator("en", { numeric: true });
 const MIN_TTL_MS = 1_500;
-/** The cost of a picture grows with the cluster. */
+/** The cost of a snapshot grows with the cluster. */
 const TTL_PER_NODE_MS = 10;
+const TTL_PER_GROUP_MS = 10;
 
 export function placementRoute(deps: PlacementRouteDeps): Routes {
   const reader = new PlacementReader(deps);
@@ -67,64 +73,117 @@ export class PlacementReader {
       signal?.throwIfAborted();
       if (this.#snapshot === undefined || this.deps.clock.monoMs() >= this.#snapshot.expiresAtMs)
         this.#snapshot = await this.#readSnapshot();
-      const { policies, rebalanced, known, drawn } = this.#snapshot;
-      const scope = known.jobs === undefined ? "none" : this.deps.scope;
-      const policy = policies.includes(wanted) ? wanted : policies[0];
-      if (policy === undefined) return { policies, rebalanced, scope, gaps: jobGaps(known) };
-      const result = drawn.get(policy) ?? (await this.#draw(policy, this.#snapshot));
+      const { overview, draw, drawn } = this.#snapshot;
+      const policy = overview.policies.includes(wanted) ? wanted : overview.policies[0];
+      const result = drawn.get(policy) ?? (await draw(policy));
       drawn.set(policy, result);
-      return { policies, rebalanced, scope, ...result };
+      return result;
     });
   }
 
   async #readSnapshot(): Promise<Snapshot> {
-    const { stored, clock } = this.deps;
-    const known = await this.#nomad.jobs();
+    const { stored, clock, cache, scope } = this.deps;
     const documents = await stored.eligibility();
     const nodes = (await this.deps.nodes()).filter(({ trust }) => hasVisibleValues(trust));
-    const leader = leaderStateOf(documents, [], clock.nowMs());
-    const { statusOf, inputs } = leader;
-    const rebalanced = rebalancedGroups(known.jobs ?? [], nodes, leader);
-    const used = new Set(known.jobs?.flatMap(policiesIn));
-    // A visitor most likely looks for a policy with jobs, and then for one with a database.
-    const interest = (name: string) =>
-      (used.has(name) ? 2 : 0) + (statusOf(name)?.targets?.some(({ problem }) => !problem) ? 1 : 0);
-    const names = new Set([...used, ...inputs.rankedNames.filter((name) => !isPattern(name))]);
-    const policies = [...names].sort().sort((a, b) => interest(b) - interest(a));
+    const nowMs = clock.nowMs();
+    const { ledger, statusOf, inputs } = leaderStateOf(documents, [], nowMs);
+    const allocationsOf = allocationFinder(nodes, ledger);
+    const { jobs, gaps, isPartial } = await this.#readJobs(clusterFactsOf(nodes, documents), allocationsOf);
+
+    const rankings = new Map(jobs?.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
+    const policies = policiesByInterest([...rankings.keys()], inputs.rankedNames, statusOf);
     await this.#policies.close(policies);
-    const expiresAtMs = clock.monoMs() + Math.max(MIN_TTL_MS, TTL_PER_NODE_MS * nodes.length);
-    return { expiresAtMs, nodes, documents, known, policies, rebalanced, drawn: new Map() };
+    const clients = [...rankings.values()].flat();
+    const sites = sitesOf({ nodes, clients, nowMs }, cache);
+    const warned = withLossyZones(nodesWithWarnings(nodes, nowMs, cache), sites.lossyBoundaries, nodes, clients);
+    const decide = (policy: string) => this.#decide(policy, statusOf(policy), { nodes, sites, nowMs });
+    const decisions = new Map<string, Decision>();
+    for (const policy of rankings.keys()) {
+      const decision = await decide(policy);
+      if (decision !== undefined) decisions.set(policy, decision);
+    }
+
+    const leader = leaderStateOf(documents, jobs === undefined ? policies : [...rankings.keys()], nowMs);
+    const explaining = {
+      ...leader.inputs,
+      nodes,
+      sites,
+      warned,
+      decisions,
+      incomparable: policies,
+      sourceArguments: [],
+    };
+    const groups =
+      jobs?.flatMap((job) => groupsOf(job, explaining, allocationsOf, isPartial)) ??
+      groupsInLedger(nodes, leader, allocationsOf);
+    const overview: Snapshot["overview"] = {
+      policies,
+      scope: jobs === undefined ? "none" : scope,
+      gaps,
+      pause: pauseStatusIn(documents, nowMs),
+      pauses: inputs.pauses,
+      rows: groups
+        .map(({ row }) => row)
+        .sort((a, b) => urgencyOf(a) - urgencyOf(b) || BY_NAME.compare(a.label, b.label)),
+      moves: movesOf(documents, ledger, new Map(groups.map(({ name, row }) => [groupKey(name), row.label]))),
+    };
+    const draw = async (policy: string | undefined): Promise<PagePlacement> => {
+      const common = { policy, nodes, sites, warned, groups };
+      if (policy === undefined)
+        return { ...overview, picture: pictureOf({ ...common, status: undefined, decision: undefined, clients: [] }) };
+      const [status, decision] = [statusOf(policy), decisions.get(policy) ?? (await decide(policy))];
+      const ranks = await this.#nomad.ranks(policy).catch(asNomadError);
+      const rankGaps = ranks instanceof NomadError ? [nomadGap("the ranks", "node:read", ranks)] : [];
+      return {
+        ...overview,
+        gaps: [...gaps, ...rankGaps, ...targetGaps(status)],
+        picture: pictureOf({ ...common, status, decision, clients: ranks instanceof NomadError ? [] : ranks }),
+      };
+    };
+    const ttlMs = Math.max(MIN_TTL_MS, TTL_PER_NODE_MS * nodes.length + TTL_PER_GROUP_MS * groups.length);
+    return { expiresAtMs: clock.monoMs() + ttlMs, overview, draw, drawn: new Map() };
   }
 
-  async #draw(policy: string, { nodes, documents, known }: Snapshot) {
-    const { clock, cache } = this.deps;
-    const ranks = await this.#nomad.ranks(policy);
-    const clients = ranks instanceof NomadError ? [] : ranks;
-    const nowMs = clock.nowMs();
-    const sites = sitesOf({ nodes, clients, nowMs }, cache);
+  /** `jobs` is undefined if Nomad cannot be read. */
+  async #readJobs(facts: ClusterFacts, allocationsOf: AllocationFinder) {
+    const known = await this.#nomad.jobs(facts.selection);
+    const unread = { jobs: undefined, gaps: jobGaps(known), isPartial: true };
+    if (known.jobs === undefined) return unread;
+    try {
+      const unreported = await workloadGaps(facts.nodes, this.#nomad);
+      const jobs = await completeJobs(known.jobs, this.#nomad, facts, allocationsOf);
+      return { jobs, gaps: [...jobGaps(known), ...unreported], isPartial: unreported.length > 0 };
+    } catch (error) {
+      return { ...unread, gaps: [nomadGap("the jobs", "node:read and read-job", asNomadError(error))] };
+    }
+  }
+
+  /** Returns undefined for a WebAssembly module, which has no value to show, and so is never run here. */
+  async #decide(
+    policy: string,
+    status: RankStatus | undefined,
+    cluster: { nodes: NodeView[]; sites: Sites; nowMs: number },
+  ) {
     const spawn = await this.#policies.open(policy).catch((error: unknown) => {
       // The leader's status names a policy that is gone or invalid.
       if (error instanceof PlacementError) return undefined;
       throw error;
     });
-    const leader = leaderStateOf(documents, [policy], nowMs);
-    const services = servicesOf(leader.statusOf(policy)?.targets ?? []);
-    // A WebAssembly module has no value to show, so it is never run here.
-    const decision = spawn?.policy && (await decideForRanks({ nodes, policies: { spawn }, services, sites, nowMs }));
-    const jobs = known.jobs?.filter((job) => policiesIn(job).includes(policy));
-    const warned = withLossyZones(nodesWithWarnings(nodes, nowMs, cache), sites.lossyBoundaries, nodes, clients);
-    return {
-      picture: pictureOf({ policy, nodes, sites, warned, decision, leader, jobs, clients }),
-      gaps: [
-        ...jobGaps(known),
-        ...(ranks instanceof NomadError ? [nomadGap("the ranks", "node:read", ranks)] : []),
-        ...workloadGaps(nodes, clients),
-        ...targetGaps(selectorsOf({ spawn }), leader.statusOf(policy)),
-      ],
-    };
+    return (
+      spawn?.policy && decideForRanks({ ...cluster, policies: { spawn }, services: servicesOf(status?.targets ?? []) })
+    );
   }
 }
 
-function policiesIn({ groups }: RankedJob): string[] {
-  return groups.flatMap(({ policies }) => policies);
+/** A visitor most likely looks for a policy with jobs, and then for one with a database. */
+function policiesByInterest(
+  used: readonly string[],
+  ranked: readonly string[],
+  statusOf: LeaderState["statusOf"],
+): string[] {
+  const interest = (name: string) =>
+    (used.includes(name) ? 2 : 0) + (statusOf(name)?.targets?.some(({ problem }) => !problem) ? 1 : 0);
+  return [...new Set([...used, ...ranked.filter((name) => !isPattern(name))])]
+    .sort()
+    .sort((a, b) => interest(b) - interest(a));
 }

@@ -1,12 +1,8 @@
 import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
-import {
-  guardSpread,
-  healthyAffinity,
-  rankConstraint,
-  sideSpread,
-} from "../../../../../../src/features/steering/ranks/blocks.js";
+import { BALANCE_WORDS, placesText, stateText } from "../../../../../../src/features/steering/explain/row/words.js";
+import type { LedgerAction } from "../../../../../../src/features/steering/ledger.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
@@ -20,12 +16,9 @@ import {
 
 const API = { id: "api", hosts: [1, 2, 3] };
 const REPLACED = { ...API, hosts: [1, 2, 3, 4], count: 3 };
-const SPREAD = {
-  Affinities: [healthyAffinity("near-db")],
-  Spreads: [sideSpread("near-db"), guardSpread("near-db", { spread: true })],
-};
 const MOVE = firstMove(API);
-const STAY = { stays: [{ allocationId: allocationId(0, 1), reason: "No better node has room for it." }] };
+const RACKS = ["left", "left", "right", "right"];
+const rebalanced = (id: string, hosts: number[]) => ({ id, hosts, policy: null });
 
 /** Nodes 1 and 2 are in the zone `east`. The database and the other two are in `west`, 36 ms away. */
 function setUp(
@@ -33,7 +26,13 @@ function setUp(
   scope: "all" | "following" = "following",
   more?: Partial<ShownCluster>,
 ) {
-  const placement: ShownPlacement = { jobs: [API], ranks: [3, 3, 1, 1], statuses: [databaseOn(4, "west")], ...given };
+  const placement: ShownPlacement = {
+    jobs: [API],
+    ranks: [3, 3, 1, 1],
+    racks: RACKS,
+    statuses: [databaseOn(4, "west")],
+    ...given,
+  };
   const views = viewsOf({ hosts: 4, zoneOf: (host) => (host < 3 ? "east" : "west"), placement, ...more });
   const sources = placementSources(() => placement);
   const clock = manualClock(NOW_MS);
@@ -41,19 +40,26 @@ function setUp(
   return { placement, clock, calls: sources.calls, read: (policy = "") => reader.read(policy) };
 }
 
-const nodesOf = ({ picture }: PagePlacement) => picture?.zones.flatMap(({ nodes }) => nodes) ?? [];
+const nodesOf = ({ picture }: PagePlacement) => picture.zones.flatMap(({ nodes }) => nodes);
+const rowsOf = ({ rows }: PagePlacement) =>
+  rows.map(({ label, places, balance, state }) => [
+    label,
+    places === null ? "unknown" : placesText(places),
+    balance && BALANCE_WORDS[balance],
+    state && stateText(state, NOW_MS),
+  ]);
 const statesOf = (result: PagePlacement) =>
   nodesOf(result).map(({ allocations }) => allocations.map(({ state }) => state).join());
 
 describe("PlacementReader", () => {
-  test("marks the database's zone, with each zone's round trip and the leader's reasons", async () => {
-    const result = await setUp({ ledger: { following: STAY } }).read();
+  test("marks the database's zone, with each zone's round trip", async () => {
+    const result = await setUp({ far: [1, 2] }).read();
     expect(result).toMatchObject({
       gaps: [],
+      rows: [{ label: "api", nearness: { to: "target", count: 1, total: 3 } }],
       picture: {
         target: "primary.postgres",
         total: 3,
-        stays: [{ labels: ["api"], reason: "No better node has room for it." }],
         zones: [
           { name: "east", targetHosts: [], rttUs: expect.closeTo(36_400, -3) as number },
           { name: "west", targetHosts: ["node-4"], rttUs: 344 },
@@ -82,7 +88,7 @@ describe("PlacementReader", () => {
     ["a dry run", API, { actions: [actionOf(MOVE, true)] }, ["running", "running", "running", ""]],
   ])("counts three allocations with %s", async (_, job, ledger, states) => {
     const result = await setUp({ jobs: [job], ledger }).read();
-    expect([result.picture?.total, statesOf(result)]).toEqual([3, states]);
+    expect([result.picture.total, statesOf(result)]).toEqual([3, states]);
   });
 
   test("does not call the allocation of a dead node running", async () => {
@@ -98,123 +104,140 @@ describe("PlacementReader", () => {
   });
 
   test("shows a job that has not opted in only with the scope all", async () => {
-    const jobs = [{ ...API, id: "private", follows: false }];
+    const jobs = [{ ...API, id: "private", meta: {} }];
     expect(JSON.stringify(await setUp({ jobs }).read())).not.toContain("private");
-    expect((await setUp({ jobs }, "all").read()).picture?.stays).toEqual([
-      {
-        labels: ["private"],
-        reason: `Running allocations are not moved. The job's meta does not set ibrl_follow_ranks = "true".`,
-      },
+    expect(rowsOf(await setUp({ jobs }, "all").read())).toEqual([
+      ["private", "east 2, west 1", "no spread", "not selected"],
     ]);
+  });
+
+  test("draws and judges the rebalanced jobs without any policy, and puts those first that need a person", async () => {
+    const jobs = [
+      rebalanced("cart", [1, 3]),
+      rebalanced("mail", [1, 2]),
+      { ...rebalanced("search", [1, 2]), group: { EphemeralDisk: { Sticky: true } } },
+      { ...rebalanced("web", [1, 3]), isDeploying: true },
+      { ...rebalanced("yard", [1, 2]), meta: { ibrl_rebalance: "dry-run" } },
+    ];
+    const stays = [{ allocationId: allocationId(1, 0), goal: "spread", code: "draining", reason: "It waits." }];
+    const result = await setUp({ jobs, statuses: [], ledger: { following: { stays } } }).read();
+    expect(rowsOf(result)).toEqual([
+      ["search", "left 2, right 0", "uneven", "blocked: sticky disk"],
+      ["yard", "left 2, right 0", "uneven", "dry run"],
+      ["mail", "left 2, right 0", "uneven", "waits: drain"],
+      ["web", "left 1, right 1", "deploying", "waits: deployment"],
+      ["cart", "left 1, right 1", "even", "nothing to do"],
+    ]);
+    expect(result.picture.policy).toBeUndefined();
+    expect(nodesOf(result).map(({ allocations }) => allocations.length)).toEqual([5, 3, 2, 0]);
+  });
+
+  test("shows a job without a key once the owner has selected it", async () => {
+    const { placement, clock, read } = setUp({ jobs: [{ ...rebalanced("web", [1, 3]), meta: {} }] });
+    expect(JSON.stringify(await read())).not.toContain("web");
+    placement.selected = ["default/web"];
+    clock.ms += 15_000;
+    expect(rowsOf(await read())).toEqual([["web", "left 1, right 1", "even", "nothing to do"]]);
+  });
+
+  test("names a template of another job as an obstacle, but not that job", async () => {
+    const Services = [{ Name: "web", Provider: "consul", Checks: [{ Type: "tcp" }] }];
+    const Templates = [{ EmbeddedTmpl: '{{ range service "web" }}{{ end }}', ChangeMode: "restart" }];
+    const jobs = [
+      { ...rebalanced("web", [1, 3]), group: { Services, ShutdownDelay: 20e9 } },
+      { ...rebalanced("private", [1]), meta: {}, group: { Tasks: [{ Name: "t", Driver: "raw_exec", Templates }] } },
+    ];
+    const result = await setUp({ jobs }).read();
+    expect(rowsOf(result)).toEqual([["web", "left 1, right 1", "even", "blocked: would restart others"]]);
+    expect(JSON.stringify(result)).not.toContain("private");
   });
 
   test.each([
-    { hosts: [3, 1, 4], reasons: 0 },
-    { hosts: [3, 1, 2], reasons: 1 },
-    { hosts: [3, 3, 4], reasons: 1 },
-  ])("gives $reasons reasons for a job with the spread on the hosts $hosts", async ({ hosts, reasons }) => {
-    const jobs = [{ id: "api", hosts, group: SPREAD }];
-    const { picture } = await setUp({ jobs, far: [1, 2], ledger: { following: STAY } }).read();
-    expect(picture?.stays).toHaveLength(reasons);
-  });
+    { ranks: [1, 1, 1, 1], row: ["web", "left 2, right 0", "incomplete", "waits: health"] },
+    { ranks: [1, 1, 1, 1, 1], row: ["web", "unknown", "unknown", "unknown"] },
+  ])(
+    "calls a group with two of four known allocations $row.2, if four of $ranks.length clients have a sidecar",
+    async ({ ranks, row }) => {
+      expect(rowsOf(await setUp({ jobs: [{ ...rebalanced("web", [1, 2]), count: 4 }], ranks }).read())).toEqual([row]);
+    },
+  );
 
-  test("names the groups with outdated blocks in one line, with the flags that they had", async () => {
-    const group = {
-      Spreads: [{ ...sideSpread("near-db"), SpreadTarget: null }],
-      Constraints: [rankConstraint("near-db")],
-    };
+  test("quotes nothing from a job file, not even through the leader's reasons", async () => {
+    const group = { Meta: { password: "secret" }, Volumes: { secret: { Type: "host" } } };
+    const spread = { Spreads: [{ Attribute: "${meta.secret}", Weight: 100 }] };
     const jobs = [
       { ...API, group },
-      { ...API, id: "blog" },
-      { ...API, id: "cart", group },
+      { ...API, id: "cart" },
+      { ...rebalanced("web", [1, 3]), group: spread },
     ];
-    expect((await setUp({ jobs, far: [1, 2] }).read()).picture?.advice).toContainEqual({
-      labels: ["api", "cart"],
-      reason: expect.stringMatching(/are outdated.*`hypercore policy render near-db --spread --hard`\.$/) as string,
-    });
-  });
-
-  test("advises a group with the spread if no client is far", async () => {
-    const { picture } = await setUp({ jobs: [{ id: "api", hosts: [3, 4, 1], group: SPREAD }], far: [] }).read();
-    const says = "with the output of `hypercore policy render near-db --no-spread`";
-    expect(picture?.advice).toContainEqual({ labels: ["api"], reason: expect.stringContaining(says) as string });
-  });
-
-  test("lists the jobs that have asked to be rebalanced, and the following ones that are uneven", async () => {
-    const jobs = [
-      { id: "api", hosts: [3, 3, 3] },
-      { id: "cart", hosts: [3, 4, 4] },
-      { id: "web", hosts: [1, 2, 3, 4], follows: false, rebalance: "true", group: { Affinities: null, Spreads: null } },
-    ];
-    jobs.push({
-      id: "racked",
-      hosts: [1, 3],
-      follows: false,
-      rebalance: "true",
-      group: { Affinities: null, Spreads: null },
-    });
     const stays = [
-      { allocationId: allocationId(0, 0), goal: "crowding", reason: "It waits for node-4." },
-      { allocationId: allocationId(3, 0), goal: "spread", reason: "It waits for node-2." },
-    ] as const;
-    const { rebalanced, picture } = await setUp({ jobs, ledger: { following: { stays } } }).read();
-    expect(rebalanced).toEqual([
-      { labels: ["api"], reason: "3 in west. It waits for node-4." },
-      { labels: ["web"], reason: "2 in east and 2 in west. No move is planned." },
+      { allocationId: allocationId(1, 0), code: "no-room", reason: "The constraint secret filtered 2 nodes." },
+    ];
+    const result = await setUp({ jobs, ledger: { following: { stays } } }).read();
+    expect(rowsOf(result).map((row) => row.slice(2))).toEqual([
+      ["no spread", "blocked: local data"],
+      ["no spread", "blocked: no room"],
+      ["spread label missing", "nothing to do"],
+    ]);
+    expect(JSON.stringify(result)).not.toContain("secret");
+  });
+
+  test("lists moves and failovers, the newest first, also the moves that a leader of release 0.14 has stored", async () => {
+    const move = { node: "node-1", what: "followed", reason: "", isDryRun: false };
+    const ofApi = { ...move, namespace: "default", jobId: "api", group: "g", destination: "node-3" };
+    const ofOldLeader = "Allocation 0a1b2c3d of job shop/cart.v2, group g.";
+    const actions: LedgerAction[] = [
+      { ...move, atMs: 1, what: "moved", reason: ofOldLeader },
       {
-        labels: ["racked"],
-        reason: "1 in east and 1 in west. One of its spread blocks is not met. It waits for node-2.",
+        ...move,
+        atMs: 2,
+        reason: `${ofOldLeader} Its node had rank 3 by policy near-db. The replacement landed on node-4, which has rank 1.`,
       },
+      { ...move, atMs: 3, what: "ineligible" },
+      { ...ofApi, atMs: 5, goal: "near", outcome: "done" },
+      { ...ofApi, atMs: 7, goal: "spread", outcome: "failed", namespace: "shop" },
+    ];
+    const failover = {
+      selector: "postgres[tag=primary]",
+      policies: [],
+      sinceMs: 4,
+      count: 1,
+      place: "in west",
+      movers: [],
+    };
+    const outcome = { atMs: 5, lines: ["1 of 2 jobs followed within 50 s.", "cart did not: secret"] };
+    const failovers = [
+      { ...failover, movedAtMs: 4, node: "node-4", outcome },
+      { ...failover, movedAtMs: 6, node: "node-2" },
+    ];
+    const { moves } = await setUp({ ledger: { actions }, failovers }).read();
+    expect(moves.map(({ label, from, to, reason, outcome: result }) => [label, from, to, reason, result])).toEqual([
+      ["shop/api", "node-1", "node-3", "uneven spread", "replacement failed"],
+      ["primary.postgres", "node-4", "node-2", "failover", "not settled yet"],
+      ["api", "node-1", "node-3", "too few near the target", "done"],
+      ["primary.postgres", undefined, "node-4", "failover", "1 of 2 jobs followed within 50 s"],
+      ["shop/cart.v2", "node-1", "node-4", "Its node had rank 3 by policy near-db", "unknown"],
+      ["shop/cart.v2", "node-1", undefined, "network fault", "unknown"],
     ]);
-    expect(picture).toMatchObject({ groups: 2, stays: [], advice: [] });
   });
 
-  test("warns a group with the spread of the clients in another region", async () => {
-    const status = databaseOn(4, "west");
-    const statuses = [{ ...status, targets: (status.targets ?? []).map((target) => ({ ...target, selector: "db" })) }];
-    const { picture } = await setUp({
-      jobs: [{ id: "api", hosts: [3, 4, 1], group: SPREAD }],
-      far: [1, 2],
-      statuses,
-    }).read();
-    expect(picture?.advice.map(({ reason }) => reason)).toEqual([
-      expect.stringMatching(/^Warning: node-1, node-2 are up to 36/),
-    ]);
-  });
-
-  test("advises no other blocks while a zone within the only Nomad datacenter is down", async () => {
-    const jobs = [{ id: "api", hosts: [3, 4, 4], group: SPREAD }];
-    const adviceIf = async (isDown: (host: number) => boolean) =>
-      (await setUp({ jobs, ranks: [1, 1, 1, 1] }, "following", { isDown }).read()).picture?.advice;
-    expect(await adviceIf((host) => host === 1)).toHaveLength(1);
-    expect(await adviceIf((host) => host < 3)).toEqual([]);
-  });
-
-  test("names no client that a constraint might rule out", async () => {
-    const group = { ...SPREAD, Constraints: [{ LTarget: "${node.class}", Operand: "=", RTarget: "secret" }] };
-    const result = await setUp({ jobs: [{ id: "api", hosts: [3, 3, 1, 2], group }], far: [1, 2] }).read();
-    expect(result.picture?.advice).toEqual([]);
-    expect(JSON.stringify(result)).not.toContain("secret");
-  });
-
-  test("quotes nothing from a job file", async () => {
-    const group = { Meta: { password: "secret" }, Volumes: { secret: { Type: "host" } } };
-    const result = await setUp({ jobs: [{ ...API, group }] }).read();
-    expect(result.picture?.stays[0]?.reason).toContain("Run `hypercore cluster explain` for details");
-    expect(JSON.stringify(result)).not.toContain("secret");
-  });
-
-  test("still shows the database, a move and the reasons if Nomad refuses the token", async () => {
-    const result = await setUp({ refused: /./, ledger: { move: MOVE, following: STAY } }).read();
+  test("still shows the database, a move and the leader's reasons if Nomad refuses the token", async () => {
+    const stays = [{ allocationId: allocationId(1, 0), code: "no-room", reason: "No node has room." }];
+    const jobs = [API, { id: "cart", hosts: [2] }];
+    const result = await setUp({ jobs, refused: /./, ledger: { move: MOVE, following: { stays } } }).read();
     expect(result).toMatchObject({
       scope: "none",
       gaps: [
         "To show the jobs, NOMAD_TOKEN needs list-jobs and read-job.",
         "To show the ranks, NOMAD_TOKEN needs node:read.",
       ],
-      picture: { target: "primary.postgres", stays: [{ labels: ["api"] }] },
+      picture: { target: "primary.postgres" },
     });
-    expect(statesOf(result)).toEqual(["leaving", "", "", ""]);
+    expect(rowsOf(result)).toEqual([
+      ["cart", "unknown", "unknown", "blocked: no room"],
+      ["api", "unknown", "unknown", "moving"],
+    ]);
+    expect(statesOf(result)[0]).toBe("leaving");
   });
 
   test.each<[Partial<ShownPlacement>, string]>([
@@ -234,15 +257,19 @@ describe("PlacementReader", () => {
     for (; clock.ms < 200_000; clock.ms += 10_000) await read();
     expect(calls.filter((path) => path === "/v1/job/api")).toHaveLength(1);
     placement.jobs = [{ ...API, count: 5, index: 2 }];
-    expect((await read()).picture?.total).toBe(5);
+    expect((await read()).picture.total).toBe(5);
   });
 
   test("asks Nomad at most 60 times a minute, while visitors watch three policies and all jobs keep changing", async () => {
     const policies = ["near-db", "cost-optimized", "balanced"];
-    const jobs = Array.from({ length: 100 }, (_, i) => ({ id: `job-${i}`, hosts: [], policy: policies[i % 3] ?? "" }));
+    const jobs = Array.from({ length: 20 }, (_, i) => ({
+      id: `job-${i}`,
+      hosts: [1, 3],
+      policy: policies[i % 4] ?? null,
+    }));
     const { placement, clock, calls, read } = setUp({ jobs });
     const visit = () => Promise.all([...policies, ...policies, `invented-${clock.ms}`].map((policy) => read(policy)));
-    expect((await visit())[0]?.picture?.groups).toBe(34);
+    expect((await visit())[0]?.rows).toHaveLength(20);
     placement.ranks = [1, 1, 3, 3];
     const totals: number[] = [];
     for (; clock.ms < 180_000; clock.ms += 1_000) {

@@ -1,0 +1,84 @@
+/** Makes the rows of the table of moves from the leader's history and its failovers. It does no I/O. */
+import { selectorName } from "../../../../policy/file/service-selector.js";
+import { isArchiveKey } from "../../../placement/leader/ledger-key.js";
+import type { StoredDocument } from "../../../placement/stored-records.js";
+import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
+import type { Ledger, LedgerAction } from "../../ledger.js";
+import { jobText } from "../../moves/move-step.js";
+import { withArchive } from "../../round/history.js";
+import { groupKey } from "./allocations.js";
+import type { PageMove } from "./fields.js";
+
+/** Each poll sends all rows. This many hold a round of 200 jobs. */
+const MAX_ROWS = 500;
+
+/** The keys are the names in planner/goals.ts. A move without one of them is shown with its stored sentence. */
+const GOAL_WORDS: Readonly<Record<string, string>> = {
+  faulty: "poor or refused node",
+  near: "too few near the target",
+  far: "too many near the target",
+  rank: "better rank",
+  spread: "uneven spread",
+  crowding: "crowded client",
+};
+
+const OUTCOME_WORDS: Readonly<Record<NonNullable<LedgerAction["outcome"]>, string>> = {
+  moving: "moving",
+  done: "done",
+  missed: "did not help",
+  failed: "replacement failed",
+};
+
+/** A leader of release 0.14 stores a move only in these sentences. */
+const STORED_SENTENCES =
+  /^Allocation \S+ of job (?<job>.+), group .+?\.(?: (?<reason>(?:Its|Too) .+?)\.)?(?: The replacement landed on (?<to>.+?)(?:, which has rank \d)?\.)?$/;
+
+export function isMove({ what }: Pick<LedgerAction, "what">): boolean {
+  return what === "moved" || what === "followed";
+}
+
+/** The newest row comes first. `labels` has the label of each group in the table of jobs, by groupKey(). */
+export function movesOf(
+  documents: readonly StoredDocument[],
+  ledger: Ledger | undefined,
+  labels: ReadonlyMap<string, string>,
+): PageMove[] {
+  const valueOf = (isKey: (name: string) => boolean) => documents.find(({ name }) => isKey(name))?.value;
+  const actions = [...withArchive(valueOf(isArchiveKey), ledger?.actions ?? []), ...(ledger?.following?.dryRuns ?? [])];
+  return [
+    ...parseFailovers(valueOf(isFailoversKey)).map(failoverRow),
+    ...actions.filter(isMove).map((action) => moveRow(action, labels)),
+  ]
+    .sort((a, b) => b.atMs - a.atMs)
+    .slice(0, MAX_ROWS);
+}
+
+function moveRow(action: LedgerAction, labels: ReadonlyMap<string, string>): PageMove {
+  const { atMs, node, what, namespace, jobId, group, goal, destination, outcome, isDryRun } = action;
+  const { job, reason, to } = STORED_SENTENCES.exec(action.reason)?.groups ?? {};
+  const name = namespace && jobId && group ? { namespace, jobId, group } : undefined;
+  return {
+    atMs,
+    label: name ? (labels.get(groupKey(name)) ?? jobText(name)) : (job ?? "unknown"),
+    from: node,
+    to: destination ?? to,
+    reason: what === "moved" ? "network fault" : (GOAL_WORDS[goal ?? ""] ?? reason ?? "unknown"),
+    outcome: isDryRun ? "dry run" : outcome ? OUTCOME_WORDS[outcome] : "unknown",
+    look: outcome === "failed" ? "bad" : outcome === "missed" ? "degraded" : undefined,
+  };
+}
+
+/** Only the first line of the outcome is shown, because the others can quote a job file. */
+function failoverRow(failover: Failover, index: number, all: readonly Failover[]): PageMove {
+  const { selector, movedAtMs, node, count, outcome } = failover;
+  const before = all.slice(0, index).findLast((one) => one.selector === selector);
+  return {
+    atMs: movedAtMs,
+    label: selectorName(selector),
+    from: count === 1 && before?.node !== node ? before?.node : undefined,
+    to: node,
+    reason: count > 1 ? `${count} failovers` : "failover",
+    outcome: outcome === undefined ? "not settled yet" : (outcome.lines[0]?.replace(/\.$/, "") ?? "no job follows it"),
+    look: "failover",
+  };
+}
