@@ -59,7 +59,6 @@ afterAll(async () => {
   await lab?.end();
 }, TIMEOUT_MS);
 
-const idOf = ({ index }: LocalNode) => lab.env[`ID${index + 1}`];
 const failuresSince = (firstCall: number) =>
   caller
     .outcomes()
@@ -117,15 +116,24 @@ async function markedServices(): Promise<string[]> {
   );
 }
 
+async function runningAllocations({ name }: Job): Promise<string[]> {
+  const all = await lab.readNomad<Record<string, string>[]>(`/v1/job/${name}/allocations?namespace=shop`);
+  return all.flatMap(({ ID = "", DesiredStatus }) => (DesiredStatus === "run" ? ID : [])).sort();
+}
+
+async function drain({ index }: LocalNode): Promise<void> {
+  await lab.run(`nomad node drain -enable -yes $ID${index + 1}`, `nomad node eligibility -enable $ID${index + 1}`);
+}
+
 async function leaderAllocation(): Promise<string | undefined> {
   return (await lab.node(0).consul.getJson<LeaderReport>(`/v1/kv/${leaderLockKey("dc1")}?raw`)).allocationId;
 }
 
 /**
  * Waits until both jobs are even, which must be within ten minutes, without a failed request, and without a move in the
- * first five. It calls `onPoll` about once a second.
+ * first five.
  */
-async function expectRebalancing(sinceMs: number, onPoll = async () => {}): Promise<void> {
+async function expectRebalancing(sinceMs: number): Promise<void> {
   await sleep(ROUTES_SETTLE_MS);
   const firstCall = caller.outcomes().length;
   const evenAtMs = new Map<Job, number>();
@@ -136,7 +144,6 @@ async function expectRebalancing(sinceMs: number, onPoll = async () => {}): Prom
       if (zones[index] === job.even && !evenAtMs.has(job)) evenAtMs.set(job, Date.now());
     const state = `serving in ${zones.join(" and ")}, marked: ${(await markedServices()).join() || "none"}`;
     if (state !== shown) note((shown = state));
-    await onPoll();
     if (Date.now() - explainedAtMs > 120_000) {
       explainedAtMs = Date.now();
       void lab.attempt("hypercore cluster explain").then(({ stdout, stderr }) => note(stdout + stderr));
@@ -198,39 +205,53 @@ step("both jobs are even within ten minutes of a zone's return", async () => {
   await expectRebalancing(returnedAtMs);
 });
 
-step("both are even within ten minutes of a drain of each client, although the leader dies after a mark", async () => {
+step("both jobs are even within ten minutes of a drain of each client", async () => {
   const firstCall = caller.outcomes().length;
-  for (const node of lab.cluster.nodes.slice(1))
-    await lab.run(`nomad node drain -enable -yes ${idOf(node)}`, `nomad node eligibility -enable ${idOf(node)}`);
+  for (const node of lab.cluster.nodes.slice(1)) await drain(node);
   const endedAtMs = Date.now();
   await expectZones(PAIR, /^aa$/);
   await expectZones(SIX, /^[ab]{6}$/);
   note(`Nomad's own stops in the drains have failed ${failuresSince(firstCall).length} requests`);
   // Without such failures, the absence of any at IBRL's stops would prove nothing.
   expect(failuresSince(firstCall)).not.toEqual([]);
-  let killed: string | undefined;
-  await expectRebalancing(endedAtMs, async () => {
-    const isLastMove = (await zonesOf(SIX)).includes("c") && (await markedServices()).includes(SIX.name);
-    if (killed !== undefined || !isLastMove) return;
-    killed = await leaderAllocation();
-    await lab.run(`nomad alloc signal -s SIGKILL ${killed}`);
-    note("the leader was killed");
-  });
-  expect(killed).toBeDefined();
-  expect(await leaderAllocation()).not.toBe(killed);
+  await expectRebalancing(endedAtMs);
 });
+
+step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
+  const sidecars = await lab.sidecarIds();
+  await lab.install("--rebalance ''");
+  expect(await writableServices([SIX.name])).toEqual([]);
+  await drain(lab.node(3));
+  await expectZones(SIX, /^[ac]{6}$/);
+  // The shorter wait keeps the next step brief, in which two leaders wait one after the other.
+  const output = await lab.install(`--rebalance '*' --rebalance-except shop/${PAIR.name} --set nomad-follow-after=1m`);
+  note(output);
+  expect(output.replace(/\s+/g, " ")).toMatch(/1 job is selected.* would move: shop\/six-routed \(a \d, b 0, c \d\)\./);
+  expect(await writableServices([SIX.name])).toEqual([SIX.name]);
+  expect(await lab.sidecarIds()).toEqual(sidecars);
+});
+
+step(
+  "if the leader is killed between a mark and its stop, the next one removes the mark and evens the job out",
+  async () => {
+    const firstCall = caller.outcomes().length;
+    // A mark that is already there could be about to end in its stop.
+    await eventually(async () => expect(await markedServices()).toEqual([]), { ...MINUTES, everyMs: 500 });
+    await eventually(async () => expect(await markedServices()).toEqual([SIX.name]), { ...MINUTES, everyMs: 500 });
+    const [leader, allocations] = [await leaderAllocation(), await runningAllocations(SIX)];
+    await lab.run(`nomad alloc signal -s SIGKILL ${leader}`);
+    const killedAtMs = Date.now();
+    await eventually(async () => expect(await markedServices()).toEqual([]), { timeoutMs: 60_000, everyMs: 500 });
+    note(`the mark was gone ${Math.round((Date.now() - killedAtMs) / 1_000)} s after the leader's death`);
+    expect(await runningAllocations(SIX)).toEqual(allocations);
+    await expectZones(SIX, /^aabbcc$/);
+    await sleep(ROUTES_SETTLE_MS);
+    expect(await leaderAllocation()).not.toBe(leader);
+    expect([failuresSince(firstCall), await markedServices(), await zonesOf(PAIR)]).toEqual([[], [], "aa"]);
+  },
+);
 
 independentCase("neither job has a new version", async () => {
   for (const { name } of JOBS)
     expect(await lab.readNomad(`/v1/job/${name}?namespace=shop`)).toMatchObject({ Version: 0 });
-});
-
-step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
-  await caller.stop();
-  const sidecars = await lab.sidecarIds();
-  await lab.install("--rebalance ''");
-  expect(await writableServices([SIX.name])).toEqual([]);
-  note(await lab.install(`--rebalance '*' --rebalance-except shop/${PAIR.name}`));
-  expect(await writableServices([SIX.name])).toEqual([SIX.name]);
-  expect(await lab.sidecarIds()).toEqual(sidecars);
 });

@@ -4,11 +4,14 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { findRotation } from "../../agents/consul/connect-ca.js";
 import { certificatesIn } from "../../base/node/pem.js";
+import { parseRankStatuses } from "../../features/steering/ranks/rank-status.js";
+import { parseSelector } from "../../policy/file/service-selector.js";
+import { readServiceJobs } from "../placement/jobs/service-jobs.js";
 import { defaultOperatorFile, readOperatorKey } from "../trust/operator-file.js";
 import type { Connections } from "./connections.js";
 import { installedFiles } from "./plan/installed.js";
 import { applyRequest, defaultChoices, type InstallRequest } from "./plan/choices.js";
-import { planInstall, type PlanInput } from "./plan/plan.js";
+import { type Plan, planInstall, type PlanInput } from "./plan/plan.js";
 import { refusalsOf, refuseFor } from "./plan/refusals.js";
 import { surveyCluster } from "./survey.js";
 
@@ -44,6 +47,16 @@ export async function prepareInstall(connections: Connections, request: InstallR
     /** A new key is created only after the operator has agreed. This function then plans again, with that key. */
     planWithNewKey: needsOperatorKey && !hasKeyFile ? planWithKey : undefined,
   };
+}
+
+/** Reads the jobs as the leader would see them with the plan's selection. Rejects with NomadError. */
+export async function previewRebalancing({ nomad }: Connections, { selection, survey }: Plan) {
+  if (selection.include.length + selection.except.length === 0) return undefined;
+  const ranked = survey.leaderLock === undefined ? [] : parseRankStatuses(survey.leaderLock);
+  const targetServices = ranked.flatMap(({ targets = [] }) =>
+    targets.map(({ selector }) => parseSelector(selector).service),
+  );
+  return readServiceJobs(nomad, { selection: { ...selection, targetServices }, mayMark: true, nodes: [] });
 }
 
 function withOperatorKey(input: PlanInput): PlanInput {

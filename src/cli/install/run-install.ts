@@ -25,7 +25,7 @@ import { jobFilesOf } from "./plan/job-files.js";
 import { type Plan, trustOf } from "./plan/plan.js";
 import { programRefusals, refusalsOf, refuseFor } from "./plan/refusals.js";
 import { staleSidecarRefusals } from "./plan/stale-sidecars.js";
-import { prepareInstall } from "./prepare.js";
+import { prepareInstall, previewRebalancing } from "./prepare.js";
 import { downloadAndPack, packWithoutDownload, resolveDownloads, type Upload } from "./program.js";
 import { readRecord } from "./record.js";
 import { surveyAgain } from "./survey.js";
@@ -62,7 +62,8 @@ export async function runInstall(given: InstallRequest, flags: InstallFlags, out
     const newKeyFile = planWithNewKey && defaultOperatorFile();
     const changes = await compareJobs(connections, shown, packed, missing);
     const changesAccess = await hasNewRules(connections, shown);
-    const details = { ...changes, changesAccess, nodeJsDownloads: missing, newKeyFile, nowMs: Date.now() };
+    const rebalancing = await previewRebalancing(connections, shown);
+    const details = { ...changes, changesAccess, rebalancing, nodeJsDownloads: missing, newKeyFile, nowMs: Date.now() };
     output.log(`${planText(shown, details, stdoutTableOptions().columns)}\n`);
     if (flags.output !== undefined) {
       const jobs = jobFilesOf(shown, [...shown.choices.downloads, ...(await packAll())]);

@@ -1,5 +1,5 @@
 /** Checks the settings of placement, and reads the files that they name. */
-import { SELECTION_ENTRY_RULE } from "../../agents/nomad/steering/selection.js";
+import { SELECTION_ENTRY_RULE, type SelectionEntries } from "../../agents/nomad/steering/selection.js";
 import { POLICY_NAME_RULE } from "../../policy/stored-policy.js";
 import type { Runtime } from "../../runtime/runtime.js";
 import { SettingsError } from "../../runtime/settings/settings.js";
@@ -41,7 +41,7 @@ export function checkRankedNames(entries: readonly string[]): void {
 }
 
 /** Throws SettingsError for an entry of --rebalance or --rebalance-except that has the wrong form. */
-export function checkSelection({ include, except }: PlacementSettings["selection"]): void {
+export function checkSelection({ include, except }: SelectionEntries): void {
   for (const [flag, entries] of Object.entries({ "--rebalance": include, "--rebalance-except": except })) {
     const invalid = entries.find((entry) => !SELECTION_ENTRY_RULE.test(entry));
     if (invalid !== undefined)

@@ -25,6 +25,9 @@ export const selectionField = json.object({
   targetServices: json.array(json.text),
 });
 
+/** The part that the owner has written. */
+export type SelectionEntries = Pick<Selection, "include" | "except">;
+
 export const NO_SELECTION: Selection = { include: [], except: [], targetServices: [] };
 
 /** The jobs of `hypercore install`. */
@@ -42,7 +45,7 @@ export function matchesEntry(entry: string, { namespace, jobId }: JobName): bool
 }
 
 /** Returns the patterns of the namespaces in which jobs can be selected. */
-export function selectedNamespaces({ include }: Pick<Selection, "include">): string[] {
+export function selectedNamespaces({ include }: SelectionEntries): string[] {
   return [...new Set(include.map((entry) => parseEntry(entry).namespace))];
 }
 
@@ -55,7 +58,7 @@ export function movableJobsFilter(selection: Selection): string {
 }
 
 /** Judges a job by its name, which is all that Nomad's list of jobs shows. Its groups can still be left out. */
-export function selectJob({ include, except }: Selection, name: JobName): SelectionVerdict {
+export function selectJob({ include, except }: SelectionEntries, name: JobName): SelectionVerdict {
   if (except.some((entry) => matchesEntry(entry, name))) return "excepted";
   if (!include.some((entry) => matchesEntry(entry, name))) return "unmatched";
   return name.jobId.startsWith(JOB_PREFIX) || INSTALLED_JOBS.includes(name.jobId) ? "ibrl-job" : "selected";

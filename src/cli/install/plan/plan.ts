@@ -1,5 +1,6 @@
 /** Works out what an install consists of, from the cluster and the operator's choices. It makes no call. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
+import type { SelectionEntries } from "../../../agents/nomad/steering/selection.js";
 import { isVersionAtLeast } from "../../../base/text/version.js";
 import { obstaclesToAccept, type PoolObstacle } from "../../../features/placement/install/scope.js";
 import { isPattern } from "../../../features/steering/ranks/policies/ranked-names.js";
@@ -10,7 +11,7 @@ import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
 import { type ClientSelection, clientsWithoutDeployments, selectClients } from "./clients.js";
 import { installedFiles } from "./installed.js";
-import { mayMoveIn, type Rights, rightsOf, type SelectionEntries, type VolumeTask } from "./rights.js";
+import { mayMoveIn, type Rights, rightsOf, type VolumeTask } from "./rights.js";
 import { planSecrets, type SecretsPlan } from "./secrets.js";
 import {
   type Files,

@@ -2,7 +2,7 @@
 import type { ConsulAclPolicy } from "../../../agents/consul/admin.js";
 import type { NomadAclPolicy } from "../../../agents/nomad/admin/access.js";
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { parseEntry, type Selection, selectedNamespaces } from "../../../agents/nomad/steering/selection.js";
+import { parseEntry, type SelectionEntries, selectedNamespaces } from "../../../agents/nomad/steering/selection.js";
 import { matchesWildcard } from "../../../base/text/wildcard.js";
 import { aclPolicy } from "./acl-policy.js";
 import { aclName, CONTROLLER_JOB, SIDECAR_JOB, type TokenRole } from "../names.js";
@@ -29,8 +29,6 @@ export interface RightsInput {
   writesMetadata: boolean;
   volumeTask: VolumeTask;
 }
-
-export type SelectionEntries = Pick<Selection, "include" | "except">;
 
 /** The group `volumes` gives rebooted clients their sidecar back. It can also create the volumes of new ones. */
 export type VolumeTask = "none" | "restores" | "creates";

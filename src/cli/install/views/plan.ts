@@ -16,7 +16,7 @@ import { changeLines, settingText } from "./changes.js";
 import { diskLines, memoryLines, timeLines } from "./costs.js";
 import { byReason } from "../plan/some-names.js";
 import { newClientLines, obstacleLines } from "./new-clients.js";
-import { rebalancingAccessLines } from "./rebalancing.js";
+import { rebalancingAccessLines, rebalancingLines, type RebalancingPreview } from "./rebalancing.js";
 import { interfaceRisks, otherRisks, portRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";
 
@@ -31,6 +31,8 @@ export interface PlanDetails {
   nodeJsDownloads: readonly string[];
   /** The command will create an operator key in this file. */
   newKeyFile: string | undefined;
+  /** Absent without --rebalance and --rebalance-except. */
+  rebalancing?: RebalancingPreview | undefined;
   nowMs: number;
 }
 
@@ -60,6 +62,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Disk: ifNew(diskLines),
     Time: timeLines(plan, workOf(plan, details)),
     Settings: [...settingLines(plan, details), ...zoneLines(plan)],
+    Rebalance: rebalancingLines(plan, details.rebalancing),
     TLS: certificateLines(plan, details),
     Access: [...(details.changesAccess ? accessLines(plan) : ifNew(accessLines)), ...unservedLines(plan)],
     Risks: [

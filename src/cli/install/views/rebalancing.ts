@@ -1,9 +1,78 @@
 /** Words what --rebalance means for a cluster, in the plan of `hypercore install`. */
 import { NEVER_MARKED_SERVICES } from "../../../agents/consul/marks.js";
 import { NOMAD_SINCE } from "../../../agents/nomad/admin/versions.js";
+import { matchesEntry, selectJob } from "../../../agents/nomad/steering/selection.js";
 import { listText } from "../../../base/text/figure-text.js";
+import type { RankedGroup, RankedJob } from "../../../features/steering/explain/ranked-job.js";
+import { placesText, reasonWords } from "../../../features/steering/explain/row/words.js";
+import { pluralize } from "../../terminal/format-values.js";
 import type { Plan } from "../plan/plan.js";
 import { namespacesToRebalance } from "../plan/rights.js";
+import { byReason } from "../plan/some-names.js";
+
+/** The service jobs as `cluster explain` would show them after the run. */
+export interface RebalancingPreview {
+  jobs: readonly RankedJob[];
+  warnings: readonly string[];
+}
+
+interface NamedGroup extends RankedGroup {
+  label: string;
+}
+
+/** The owner of a selected job cannot see these obstacles in its own file, or would not think of them. */
+const TEMPLATE_OBSTACLES = ["restarts-others", "restarts-itself"];
+
+export function rebalancingLines({ selection }: Plan, preview: RebalancingPreview | undefined): (string | false)[] {
+  if (preview === undefined) return [];
+  const unmatched = [...selection.include, ...selection.except].filter(
+    (entry) => !preview.jobs.some((job) => matchesEntry(entry, job)),
+  );
+  const matched = preview.jobs.filter((job) => selectJob(selection, job) === "selected");
+  const selected = matched.filter(({ groups }) => groups.some(({ rebalancing }) => rebalancing?.mode !== undefined));
+  const count = pluralize(selected.length, "job");
+  return [
+    selection.include.length > 0 && `${count} ${selected.length === 1 ? "is" : "are"} selected. No job is changed.`,
+    ...(selected.length > 0 ? [moveLine(groupsOf(selected))] : []),
+    ...obstacleLines(groupsOf(matched)),
+    unmatched.length > 0 && `No service job matches ${listText(unmatched)}.`,
+    ...preview.warnings,
+  ];
+}
+
+function groupsOf(jobs: readonly RankedJob[]): NamedGroup[] {
+  return jobs.flatMap(({ namespace, jobId, groups }) =>
+    groups.map((group) => ({ ...group, label: `${namespace}/${jobId}${groups.length > 1 ? `.${group.name}` : ""}` })),
+  );
+}
+
+function moveLine(groups: readonly NamedGroup[]): string {
+  const moving = groups.filter(
+    ({ rebalancing }) => rebalancing?.mode === "true" && rebalancing.uneven && !rebalancing.obstacle,
+  );
+  const labels = moving.map(({ label, places = [] }) => `${label} (${placesText(places)})`);
+  return moving.length === 0 ? "No group would move now." : `These uneven groups would move: ${listText(labels)}.`;
+}
+
+/** Leaves out the groups of one, which have nothing to even out. */
+function obstacleLines(all: readonly NamedGroup[]): string[] {
+  const groups = all.filter(({ count = 0 }) => count > 1);
+  const skipped = groups.flatMap(({ label, rebalancing }) =>
+    rebalancing?.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
+  );
+  const blocked = groups.flatMap(({ label, rebalancing: { mode, obstacleCode, obstacle } = {} }) =>
+    mode && obstacleCode ? { name: label, code: obstacleCode, obstacle } : [],
+  );
+  const byTemplate = blocked.filter(({ code }) => TEMPLATE_OBSTACLES.includes(code));
+  const others = blocked
+    .filter((one) => !byTemplate.includes(one))
+    .map(({ name, code }) => ({ name, reason: reasonWords(code) }));
+  return [
+    ...byReason(skipped).map(([reason, names]) => `Not selected (${reason}): ${names}.`),
+    ...byReason(others).map(([reason, names]) => `Cannot move (${reason}): ${names}.`),
+    ...byTemplate.map(({ name, obstacle }) => `${name} cannot move. ${obstacle}`),
+  ];
+}
 
 export function rebalancingAccessLines({ survey, choices, selection, hasPlanCapability }: Plan): (string | false)[] {
   const { granted, withheld } = namespacesToRebalance(selection);
