@@ -133,7 +133,15 @@ function actionReader({ agents, self, runtime: { clock } }: Core) {
     readAtMs = clock.monoMs();
     // The placement leader reports a broken ledger. It must not keep an incident from being stored.
     const read = await readLedger(agents.consul, self.nodeRef?.datacenter ?? "", { signal }).catch(() => undefined);
-    if (read !== undefined) actions = actionsOf(read.ledger);
+    // An incident copies each action once, so it would keep an outdated outcome.
+    if (read !== undefined)
+      actions = actionsOf(read.ledger).map(({ atMs, node, what, reason, isDryRun }) => ({
+        atMs,
+        node,
+        what,
+        reason,
+        isDryRun,
+      }));
     return actions;
   };
 }

@@ -3,7 +3,6 @@ import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/v
 import type { Core, Feature } from "../../feature.js";
 import type { Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
-import { policiesOf } from "./planner/jobs/movable-groups.js";
 import { MovePlanner } from "./planner/move-planner.js";
 import { HealthReader } from "./health/health-reader.js";
 import { classifyNodes } from "./round/node-conditions.js";
@@ -105,10 +104,6 @@ export function createSteering(core: Core, placement: Placement, availability: R
     guard,
     mode: settings.eligibility,
     planner,
-    standingOf: (clientId, group) => {
-      const client = ranks.current()?.find(({ id }) => id === clientId);
-      return { node: client?.node, rank: client?.ranks.get(policiesOf(group)[0] ?? "") };
-    },
     consul,
     nomad: nomad.steering,
     health,

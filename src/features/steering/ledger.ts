@@ -16,6 +16,7 @@ import {
   text,
 } from "../../base/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 
 const ENTRY_PHASES = [
@@ -126,7 +127,7 @@ const attemptFields = {
   poorClients: arrayOrEmpty(object({ id: text, atMs: count })),
 };
 
-/** How a move in the history has fared. */
+/** How a move in the history has fared. It has no outcome in a dry run, or if its job or group no longer needs a replacement. */
 const OUTCOMES = [
   "moving", // The replacement is not healthy yet.
   "done", // The replacement is healthy, and is where the goal wanted it.
@@ -185,6 +186,9 @@ export interface Refusal extends LedgerAction {
   untilMs?: number;
 }
 
+type Failure = RecordOf<typeof failureFields>;
+const failureFields = { atMs: count, jobId: text };
+
 export interface Ledger {
   notes: readonly LedgerEntry[];
   /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
@@ -193,8 +197,10 @@ export interface Ledger {
   marked?: readonly AllocationMove[] | undefined;
   /** The moves that only wait for a healthy replacement. */
   replacing?: readonly AllocationMove[] | undefined;
-  /** The leader last noticed a failed replacement at this time, in this job. */
-  lastFailure?: { atMs: number; jobId: string } | undefined;
+  /** The leader last noticed a failed replacement at this time, in this job, after an urgent move or an evacuation. */
+  lastFailure?: Failure | undefined;
+  /** The same after an optional move. A leader of release 0.14 drops it. */
+  lastOptionalFailure?: Failure | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];
   /** Refusals have their own list, so that many of them cannot push the actions out. */
@@ -214,7 +220,8 @@ const storedLedger = object({
   move: optional(storedMove),
   marked: optional(arrayOrEmpty(storedMove)),
   replacing: optional(arrayOrEmpty(storedMove)),
-  lastFailure: optional(object({ atMs: count, jobId: text })),
+  lastFailure: optional(object(failureFields)),
+  lastOptionalFailure: optional(object(failureFields)),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
   following: optional(object(followingFields)),
@@ -240,9 +247,8 @@ export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], n
 
 /** Returns what the leader did and what it declined to do, and the `others`, the oldest first. */
 export function actionsOf({ actions, refusals = [] }: Ledger, others: readonly LedgerAction[] = []): LedgerAction[] {
-  return [...actions, ...refusals, ...others]
-    .map(({ atMs, node, what, reason, isDryRun }) => ({ atMs, node, what, reason, isDryRun }))
-    .sort((a, b) => a.atMs - b.atMs);
+  const { read } = object(actionFields);
+  return [...actions, ...refusals, ...others].map((one) => omitUndefined(read(one))).sort((a, b) => a.atMs - b.atMs);
 }
 
 /**
@@ -278,6 +284,7 @@ export function encodeLedger({
   marked,
   replacing,
   lastFailure,
+  lastOptionalFailure,
   actions,
   refusals,
   following,
@@ -289,6 +296,7 @@ export function encodeLedger({
     marked,
     replacing,
     lastFailure,
+    lastOptionalFailure,
     actions,
     refusals,
     following,

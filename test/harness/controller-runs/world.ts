@@ -62,11 +62,10 @@ export class World {
     return entry ? parseLedger(entry.key, entry.value) : undefined;
   }
 
-  /** True if the leader has recorded its present move as one that rebalances. */
-  get isRebalancing(): boolean {
+  /** The goal that the leader has recorded for its present move. */
+  get goal(): string | undefined {
     const value = this.consul.storedValue(ledgerKey("dc1"));
-    const goal = value && parseLedger(ledgerKey("dc1"), value).move?.goal;
-    return goal === "spread" || goal === "crowding";
+    return value && parseLedger(ledgerKey("dc1"), value).move?.goal;
   }
 
   /** The entries of --rebalance and --rebalance-except. Only its exact name selects a job that has a group without a check. */

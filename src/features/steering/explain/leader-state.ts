@@ -6,7 +6,7 @@ import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isRebalancing } from "../planner/goals.js";
-import { pauseAfterFailure } from "../planner/stay-rules.js";
+import { pauseAfter } from "../planner/stay-rules.js";
 import { type AllocationMove, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
@@ -44,7 +44,7 @@ export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
 
 function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {
   const byOperator = pauseStatusIn(documents, nowMs);
-  const afterFailure = ledger && pauseAfterFailure(ledger, nowMs);
+  const afterFailure = pauseAfter(ledger?.lastFailure, nowMs);
   return [byOperator && pauseText(byOperator, nowMs), afterFailure && stayText(afterFailure, nowMs)].filter(
     (text) => text !== undefined,
   );

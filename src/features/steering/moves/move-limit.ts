@@ -6,7 +6,7 @@ import type { StoredMove } from "../ledger.js";
 import { isOverdue } from "./move-progress.js";
 
 /** The initial limit. If no replacement becomes healthy, moves cost this many groups an allocation each hour. */
-const MIN_LIMIT = 5;
+export const MIN_LIMIT = 5;
 /** The highest limit, which bounds the harm if starts suddenly hang. The limit also stays within a tenth of the jobs. */
 const MAX_LIMIT = 20;
 const JOBS_PER_MOVE = 10;

@@ -1,5 +1,6 @@
 /** Declares a search for the next move, and the step that results from it or from a check of the move in progress. */
 import type { JobName } from "../../../agents/nomad/job-name.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import type { StayReason } from "./stay-reason.js";
@@ -20,19 +21,34 @@ export interface MoveSearch {
 }
 
 /** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
-export interface MoveStep extends Pick<Ledger, "move" | "replacing" | "lastFailure" | "following"> {
+export interface MoveStep extends Pick<
+  Ledger,
+  "move" | "replacing" | "lastFailure" | "lastOptionalFailure" | "following"
+> {
   actions?: LedgerAction[];
-  /** A sentence that says where the replacement is, for the move that ends or makes way in this step. */
-  landing?: string | undefined;
+  reports?: MoveReport[];
   /** The allocation of `move` is to be stopped. */
   stop?: SafeStop;
 }
 
+/** Says where a move's replacement is, and how the move has fared. It has no outcome if it was called off. */
+export interface MoveReport extends Pick<LedgerAction, "destination" | "outcome"> {
+  move: AllocationMove;
+  /** A sentence about the destination, for a move that ends or makes way in this step. */
+  landing?: string | undefined;
+}
+
 export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {
-  const { atMs, node, allocationId, kind, rankReason } = move;
-  return kind === "evacuation"
-    ? { atMs, node, what: "moved", reason: allocationText(move), isDryRun, allocationId }
-    : { atMs, node, what: "followed", reason: `${allocationText(move)} ${rankReason}`, isDryRun, allocationId };
+  const { atMs, node, allocationId, kind, rankReason, namespace, jobId, group, goal } = move;
+  const [what, why] = kind === "evacuation" ? ["moved", ""] : ["followed", ` ${rankReason}`];
+  const fields = {
+    namespace,
+    jobId,
+    group,
+    ...omitUndefined({ goal }),
+    ...(!isDryRun && { outcome: "moving" as const }),
+  };
+  return { atMs, node, what, reason: allocationText(move) + why, isDryRun, allocationId, ...fields };
 }
 
 export type NamedAllocation = JobName & { group: string; allocationId: string };
@@ -42,16 +58,22 @@ export interface ClientStanding {
   rank?: number | undefined;
 }
 
-export function landingText(clientName: string, { node = clientName, rank }: ClientStanding = {}): string {
+export function landingText({ node, rank }: ClientStanding): string {
   return `The replacement landed on ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
 }
 
-/** Completes the action of the ledger's move, which was recorded at the stop. */
-export function withLanding(ledger: Ledger, landing: string | undefined): Ledger {
-  if (landing === undefined) return ledger;
-  const isOfMove = ({ allocationId, isDryRun }: LedgerAction) =>
-    !isDryRun && allocationId === ledger.move?.allocationId;
-  const actions = ledger.actions.map((one) => (isOfMove(one) ? { ...one, reason: `${one.reason} ${landing}` } : one));
+/** Completes the actions that were recorded at the stops. An outcome is final, even if a failed replacement recovers. */
+export function withReports(ledger: Ledger, reports: readonly MoveReport[]): Ledger {
+  const actions = ledger.actions.map((action) => {
+    const report = reports.find(({ move }) => !action.isDryRun && move.allocationId === action.allocationId);
+    if (report === undefined) return action;
+    const { move, landing } = report;
+    const { destination, outcome } = (action.outcome ?? "moving") === "moving" ? report : action;
+    // A leader of release 0.14 can have dropped the other fields.
+    const { outcome: _, ...fields } = actionOf(move, false);
+    const reason = landing === undefined ? action.reason : `${action.reason} ${landing}`;
+    return { ...fields, reason, ...omitUndefined({ destination, outcome }) };
+  });
   return { ...ledger, actions };
 }
 

@@ -10,15 +10,14 @@ import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import type { Marker, MarkRequest } from "./marks/marker.js";
-import type { MoveLimit } from "./move-limit.js";
-import { allocationText, type MoveSearch, type MoveStep, withLanding } from "./move-step.js";
-import { MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
+import { allocationText, type MoveSearch, type MoveStep, withReports } from "./move-step.js";
+import { type MoveJudge, MoveTracker } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
 import { MAX_READING_AGE_MS } from "./stop-guard.js";
 
-export interface MoverDeps extends EvacuatorDeps, Pick<MoveTrackerDeps, "standingOf"> {
-  planner?: (MoveSearch & { limit: Pick<MoveLimit, "noteServed"> }) | undefined;
+export interface MoverDeps extends EvacuatorDeps {
+  planner?: (MoveSearch & MoveJudge) | undefined;
   marker: Marker;
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   logger: Pick<Logger, "warn">;
@@ -40,21 +39,26 @@ export class Mover {
   constructor(private readonly deps: MoverDeps) {
     this.#evacuator = new Evacuator(deps);
     this.#searches = [this.#evacuator, deps.planner ?? []].flat();
-    this.#tracker = new MoveTracker({ ...deps, onServed: (move) => deps.planner?.limit.noteServed(move) });
+    this.#tracker = new MoveTracker(deps);
   }
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
   async step(round: Round): Promise<boolean> {
     const { marker } = this.deps;
-    const { move, actions, landing, stop, toMark, ...parts } = await this.#nextStep(round);
+    const { move, actions, reports = [], stop, toMark, ...parts } = await this.#nextStep(round);
     const marked = marker.moves.concat(toMark?.move ?? []).filter((one) => one.allocationId !== move?.allocationId);
     const changes = { ...parts, move, marked: marked.length === 0 ? undefined : marked };
-    const result = await round.write({ ...withLanding(round.ledger, landing), ...changes }, actions);
+    const result = await round.write({ ...withReports(round.ledger, reports), ...changes }, actions);
     if (result !== "written") return result === "conflict";
     if (parts.lastFailure !== undefined)
       this.deps.logger.warn(
         { job: parts.lastFailure.jobId },
         "a replacement has failed: pausing moves for a better rank",
+      );
+    if (parts.lastOptionalFailure !== undefined)
+      this.deps.logger.warn(
+        { job: parts.lastOptionalFailure.jobId },
+        "a replacement has failed: pausing optional moves",
       );
     // The next job's move waits for this one, so the next round starts early.
     if (round.ledger.move?.kind === "rank" || marked.length !== (round.ledger.marked?.length ?? 0)) round.confirmSoon();

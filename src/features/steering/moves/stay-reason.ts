@@ -162,8 +162,12 @@ const REASONS = {
       `Moves to better-ranked nodes are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "dns-name-changing": () =>
       "The policy's DNS name has pointed to several zones recently. Moves to better-ranked nodes wait until its answers settle.",
-    "replacement-failed": ({ jobId, untilMs }: { jobId: string; untilMs: number }, nowMs) =>
-      `A replacement in job ${jobId} has failed. Moves to better-ranked nodes are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "replacement-failed": (
+      { jobId, untilMs, isOptional }: { jobId: string; untilMs: number; isOptional?: boolean },
+      nowMs,
+    ) =>
+      `A replacement in job ${jobId} has failed. Moves ${isOptional ? "that even a group out" : "to better-ranked nodes"} ` +
+      `are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
     "too-many-replacements": ({ count }: { count: number }) =>
       `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
     "other-replacement": ({ jobId }: { jobId: string }) =>

@@ -4,6 +4,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { policiesOf } from "../planner/jobs/movable-groups.js";
+import { isOptional } from "../planner/goals.js";
 import { hasTurn } from "../planner/stay-rules.js";
 import type { Ledger } from "../ledger.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
@@ -40,8 +41,9 @@ export class BlockedMoves {
     for (const [key, ofJob] of staysByJob) {
       const known = entries.get(key);
       const same = ofJob.find(({ allocationId }) => allocationId === known?.allocationId);
-      // The wait begins again after a pause, or if the allocation has moved.
-      if (known?.isDue === false && (same === undefined || same.reason.code === "paused")) entries.delete(key);
+      // The wait begins again after a pause, or if the allocation has moved. An optional move is no progress.
+      const hasMoved = same === undefined && !wasMovedOptionally(known, ledger);
+      if (known?.isDue === false && (hasMoved || same?.reason.code === "paused")) entries.delete(key);
       const blocked = [same ?? [], ofJob].flat().find(this.isBlocked);
       if (blocked !== undefined) entries.set(key, entryFor(blocked, entries.get(key), clock.nowMs()));
     }
@@ -64,7 +66,8 @@ export class BlockedMoves {
     const { nomad, isFrozen, moveLimit, clock } = this.deps;
     try {
       const allocations = await nomad.allocations(entry, { signal });
-      if (!allocations.some(({ id, isLive }) => id === entry.allocationId && isLive)) return "gone";
+      const isLive = allocations.some((one) => one.id === entry.allocationId && one.isLive);
+      if (!isLive && !wasMovedOptionally(entry, ledger)) return "gone";
       if (ledger.move !== undefined || !hasTurn(entry, ledger, moveLimit(), clock.nowMs())) return "unknown";
       const { groups } = await nomad.job(entry, { signal });
       return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "unblocked";
@@ -83,6 +86,11 @@ export function isRefused({ reason }: Stay): boolean {
 /** The leader can work, but the allocation stays until a person makes room, or changes or repairs its job. */
 export function isStranded({ reason: { code } }: Stay): boolean {
   return (classOf(code) === "obstacle" || classOf(code) === "jobFile") && code !== "opted-out";
+}
+
+function wasMovedOptionally(entry: BlockedMove | undefined, { actions, move }: Ledger): boolean {
+  const moves = [...actions.filter(({ isDryRun }) => !isDryRun), move ?? []].flat();
+  return moves.some(({ allocationId, goal }) => allocationId === entry?.allocationId && isOptional(goal));
 }
 
 function hidesOtherReasons(stay: Stay): boolean {

@@ -106,6 +106,13 @@ export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt 
   return goal.tries.hasRests ? endWithTime(judged, observed.nowMs) : endWithChange(judged, review);
 }
 
+/** Returns whether the move has reached its goal, or undefined while that is not known. */
+export function hasGained(attempt: Attempt, observed: ObservedJob): boolean | undefined {
+  const [goal, layout] = [goalNamed(attempt.goal), layoutOf(attempt.group, observed)];
+  const { result } = goal && layout ? judge(attempt, { ...observed, goal, layout }) : attempt;
+  return result === "open" ? undefined : result === "gain";
+}
+
 function judge(attempt: Attempt, review: Review): Attempt {
   const { goal, layout, all, clients, nowMs } = review;
   const { result, misses, atMs } = attempt;

@@ -114,6 +114,10 @@ export function isUrgent(name: string | undefined): boolean {
   return goalNamed(name)?.urgency === "urgent";
 }
 
+export function isOptional(name: string | undefined): boolean {
+  return goalNamed(name) !== undefined && !isUrgent(name);
+}
+
 export function isRebalancing(name: string | undefined): boolean {
   return goalNamed(name)?.urgency === "rebalancing";
 }

@@ -4,34 +4,36 @@ import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
-import type { MoveSearch, MoveStep } from "../moves/move-step.js";
+import type { ClientStanding, MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, type Stay } from "../moves/stay.js";
 import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
 import type { ProposedStop } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
+import type { MoveJudge, Placed } from "../moves/move-tracker.js";
 import { MoveLimit } from "../moves/move-limit.js";
-import type { AllocationMove, Attempt, DryRunRecord, Following } from "../ledger.js";
+import type { AllocationMove, Attempt, DryRunRecord, Following, Ledger, StoredMove } from "../ledger.js";
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
-import { reviewAttempt, withAttempt } from "./attempts.js";
+import { hasGained, reviewAttempt, withAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
 import { reviewRecord, withRecord } from "./dry-run.js";
-import { isRebalancing } from "./goals.js";
+import { isOptional, isRebalancing } from "./goals.js";
 import { JobClients } from "./jobs/job-clients.js";
 import {
   isSingle,
   minHealthyOthers,
   movableAllocations,
   NO_POLICY,
+  policiesOf,
   type RankedAllocation,
 } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { Room } from "./room.js";
-import { hasTurn, judgeMove, type PastMoves, type Proposal } from "./stay-rules.js";
+import { hasTurn, judgeMove, type PastMoves, type Proposal, withoutFailedOptional } from "./stay-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface MovePlannerDeps
@@ -72,7 +74,7 @@ type JobCheck = Pick<Proposal, "observed" | "guard" | "plans">;
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 200;
 
-export class MovePlanner implements MoveSearch {
+export class MovePlanner implements MoveSearch, MoveJudge {
   readonly limit = new MoveLimit();
   readonly #turns: JobTurns;
   readonly #waits: Waits;
@@ -81,6 +83,8 @@ export class MovePlanner implements MoveSearch {
   readonly #room: Room;
   readonly #jobClients = new JobClients();
   readonly #jobs: MovableJobs;
+  /** What the last search has seen. */
+  #cluster: Pick<ObservedJob, "clients" | "avoided"> = { clients: [], avoided: new Set() };
 
   constructor(private readonly deps: MovePlannerDeps) {
     this.#turns = new JobTurns({
@@ -116,6 +120,24 @@ export class MovePlanner implements MoveSearch {
     return this.#jobs;
   }
 
+  standingOf({ group, replacement }: Placed): ClientStanding {
+    const client = (this.deps.ranks() ?? this.#cluster.clients).find(({ id }) => id === replacement.clientId);
+    return { node: client?.node, rank: client?.ranks.get(policiesOf(group)[0] ?? NO_POLICY) };
+  }
+
+  isOptional({ goal }: StoredMove): boolean {
+    return isOptional(goal);
+  }
+
+  /** A leader that lacks the move's record or the ranks can tell only whether the replacement has come back. */
+  hasMissed({ allocationId, goal }: StoredMove, { job, all, replacement }: Placed, { following }: Ledger): boolean {
+    const attempt = following?.groupAttempts?.find((one) => one.allocationId === allocationId);
+    const isKnown = attempt !== undefined && this.#cluster.clients.some(({ id }) => id === replacement.clientId);
+    const isGain = isKnown ? hasGained(attempt, this.#observe(job, all)) : undefined;
+    const isBack = all.some(({ id, clientId }) => id === allocationId && clientId === replacement.clientId);
+    return goal !== undefined && (isGain === undefined ? isBack : !isGain);
+  }
+
   async findNextMove(
     round: Round,
     avoided: ReadonlySet<string>,
@@ -131,10 +153,11 @@ export class MovePlanner implements MoveSearch {
       return {};
     }
     const clients = ranked ?? (await this.#rebalancer.unrankedClients(datacenter, signal));
+    this.#cluster = { clients, avoided };
     this.#waits.retain(jobs);
     this.#health.observe(clients, conditions.nodes.values());
     const { replacing = [] } = moves;
-    this.limit.update(this.#jobs.movingCount, replacing, this.deps.clock.nowMs());
+    this.limit.update(this.#jobs.movingCount, withoutFailedOptional(replacing), this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const isListed = (name: JobName) => keys.has(jobKey(name));
@@ -235,16 +258,21 @@ export class MovePlanner implements MoveSearch {
 
   /** Reads the job, and updates its attempts in the search. */
   async #readJob(name: JobName, search: Search): Promise<JobCheck> {
-    const { nomad, valuesOf, clock } = this.deps;
-    const { clients, avoided, signal } = search;
-    const all = await nomad.allocations(name, { signal });
-    const live = all.filter(({ isLive }) => isLive);
-    const job = await this.#jobs.get(name, all, signal);
+    const all = await this.deps.nomad.allocations(name, { signal: search.signal });
+    const observed = this.#observe(await this.#jobs.get(name, all, search.signal), all);
     this.#jobClients.record(
       name,
-      live.map(({ clientId }) => clientId),
+      observed.live.map(({ clientId }) => clientId),
     );
-    const observed: ObservedJob = {
+    const isOwn = (record: JobName) => jobKey(record) === jobKey(name);
+    search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, observed) ?? []) : one));
+    return { observed, plans: new Map(), guard: new StopGuard(this.deps, observed.job) };
+  }
+
+  #observe(job: ObservedJob["job"], all: ObservedJob["all"]): ObservedJob {
+    const { clients, avoided } = this.#cluster;
+    const live = all.filter(({ isLive }) => isLive);
+    return {
       job,
       all,
       live,
@@ -253,12 +281,9 @@ export class MovePlanner implements MoveSearch {
       avoided,
       scopeOf: (policy) => this.#scopeOf(policy),
       targetOf: (policy) => this.#targetOf(policy),
-      valuesOf,
-      nowMs: clock.nowMs(),
+      valuesOf: this.deps.valuesOf,
+      nowMs: this.deps.clock.nowMs(),
     };
-    const isOwn = (record: JobName) => jobKey(record) === jobKey(name);
-    search.attempts = search.attempts.flatMap((one) => (isOwn(one) ? (reviewAttempt(one, observed) ?? []) : one));
-    return { observed, plans: new Map(), guard: new StopGuard(this.deps, job) };
   }
 
   /** Returns the IDs of the clients for which the allocation is stopped now, or why it stays. */

@@ -5,6 +5,7 @@
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Attempt, DryRunRecord, Ledger } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
+import { MIN_LIMIT } from "../moves/move-limit.js";
 import { isOverdue } from "../moves/move-progress.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { SafeStop, StopGuard } from "../moves/stop-guard.js";
@@ -13,6 +14,7 @@ import { reasonNotToRepeat } from "./attempts.js";
 import type { Candidate } from "./candidates.js";
 import { provenAt, reasonToWait, type Timing, usualWaitMs } from "./delays.js";
 import { reasonNotToRecord } from "./dry-run.js";
+import { isOptional } from "./goals.js";
 import { isSingle, nameOf, NO_POLICY } from "./jobs/movable-groups.js";
 import { hasSideSpread } from "./jobs/rendered-blocks.js";
 import { countReachable, reachableClients } from "./reach.js";
@@ -20,7 +22,7 @@ import type { Rebalancer } from "./rebalance/rebalancer.js";
 import type { Room } from "./room.js";
 import type { Wait } from "./waits.js";
 
-export type PastMoves = Pick<Ledger, "replacing" | "lastFailure">;
+export type PastMoves = Pick<Ledger, "replacing" | "lastFailure" | "lastOptionalFailure">;
 
 /** Holds a move that would bring a gain, and all that a rule may read. */
 export interface Proposal extends Timing {
@@ -151,18 +153,29 @@ function reasonToAwaitRest({ candidate, observed, delays }: Proposal): StayReaso
   return target?.dnsName?.isChanging ? { code: "dns-name-changing" } : undefined;
 }
 
+/** A failed optional move must hold up no urgent one. */
+export function withoutFailedOptional(moves: readonly AllocationMove[]): AllocationMove[] {
+  return moves.filter(({ goal, hasFailed }) => !(hasFailed === true && isOptional(goal)));
+}
+
 /** The cause of a failed replacement, such as an unreachable registry, can make the next replacement fail too. */
 function reasonToAwaitReplacements({ candidate, moves, limit, observed }: Proposal): StayReason | undefined {
-  const { replacing = [] } = moves;
+  const { replacing = [], lastFailure, lastOptionalFailure } = moves;
   const { isOnFaultyNode, goal } = candidate;
-  // A group of one is down during its move, so it waits for all earlier replacements. On a faulty node, it waits only for
+  // A group of one is down during its move, so it waits for all earlier urgent replacements. On a faulty node, it waits only for
   // those that have failed or belong to another group of one.
-  const awaited = replacing.find((move) => !isOnFaultyNode || move.isSingle === true || move.hasFailed === true);
+  const awaited = replacing.find(
+    (move) => !isOptional(move.goal) && (!isOnFaultyNode || move.isSingle === true || move.hasFailed === true),
+  );
   if (isSingle(candidate) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
-  const reserved = goal.urgency === "rebalancing" ? RESERVED_MOVES : 0;
-  if (replacing.length + reserved >= limit) return { code: "too-many-replacements", count: replacing.length };
-  return pauseAfterFailure(moves, observed.nowMs);
+  const isUrgent = goal.urgency === "urgent";
+  const { length: count } = isUrgent ? withoutFailedOptional(replacing) : replacing;
+  const allowed = !isUrgent && replacing.some(({ hasFailed }) => hasFailed) ? MIN_LIMIT : limit;
+  if (count + (goal.urgency === "rebalancing" ? RESERVED_MOVES : 0) >= allowed)
+    return { code: "too-many-replacements", count };
+  const optionalPause = isUrgent ? undefined : pauseAfter(lastOptionalFailure, observed.nowMs);
+  return pauseAfter(lastFailure, observed.nowMs) ?? (optionalPause && { ...optionalPause, isOptional: true });
 }
 
 /** A move that has waited for only one of its targets needs room on one that has proven itself. */
@@ -183,9 +196,9 @@ async function reasonForNoRoom(move: Proposal): Promise<StayReason | undefined> 
 }
 
 /** Nomad chooses each replacement's node, so avoiding only the node of the failure would not be enough. */
-export function pauseAfterFailure({ lastFailure }: PastMoves, nowMs: number): StayReason | undefined {
-  if (lastFailure === undefined || Math.abs(nowMs - lastFailure.atMs) >= PAUSE_AFTER_FAILURE_MS) return undefined;
-  return { code: "replacement-failed", jobId: lastFailure.jobId, untilMs: lastFailure.atMs + PAUSE_AFTER_FAILURE_MS };
+export function pauseAfter(failure: Ledger["lastFailure"], nowMs: number) {
+  if (failure === undefined || Math.abs(nowMs - failure.atMs) >= PAUSE_AFTER_FAILURE_MS) return undefined;
+  return { code: "replacement-failed", jobId: failure.jobId, untilMs: failure.atMs + PAUSE_AFTER_FAILURE_MS } as const;
 }
 
 /**

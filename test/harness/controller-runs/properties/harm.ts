@@ -1,7 +1,7 @@
 /**
  * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped for a rank
  * without a serving replacement, and no group loses a second one. A replacement's failure also pauses the moves. Only
- * from 60 following jobs on can more moves be open.
+ * from 60 following jobs on can more moves be open. The failure of an optional move holds up only other optional ones.
  */
 import type { Allocation } from "../allocation.js";
 import { MINUTE_MS } from "../generate.js";
@@ -43,13 +43,14 @@ export function falseFailure(jobId: string, stops: readonly Stop[], { nomad, tim
 }
 
 export function harmViolation(
-  { allocation, atMs, isForRank }: Stop,
+  { allocation, atMs, isForRank, isOptional }: Stop,
   earlier: readonly Stop[],
   world: World,
 ): string | undefined {
   const open = openMoves(earlier, world);
   const failedForMs = (stop: Stop) => atMs - (failureTimeOf(stop) ?? atMs);
-  const failed = earlier.filter((stop) => failedForMs(stop) > FAILURE_NOTICED_AFTER_MS);
+  const concerns = (stop: Stop) => isOptional || !stop.isOptional;
+  const failed = earlier.filter((stop) => concerns(stop) && failedForMs(stop) > FAILURE_NOTICED_AFTER_MS);
   const stopped = `${allocation.label} is stopped`;
 
   const unreplaced = failed.find((stop) => open.includes(stop));
@@ -64,8 +65,10 @@ export function harmViolation(
   const { group, index } = allocation.placed;
   const sibling = open.find(({ allocation: { placed } }) => placed.group === group && placed.index !== index);
   if (sibling !== undefined) return `${stopped} before a replacement of ${sibling.allocation.label} has served`;
-  if (open.length < maxOpenMoves(earlier, world)) return undefined;
-  return `${stopped} while ${open.length} moves lack a replacement`;
+  const hasFailed = (stop: Stop) => failureTimeOf(stop) !== undefined || atMs - stop.atMs >= SHORTEST_DEADLINE_MS;
+  const counted = open.filter((stop) => concerns(stop) || !hasFailed(stop));
+  if (counted.length < maxOpenMoves(earlier, world)) return undefined;
+  return `${stopped} while ${counted.length} moves lack a replacement`;
 }
 
 /** Each replacement that has served allows one more open move. */

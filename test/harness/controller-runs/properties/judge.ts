@@ -88,13 +88,15 @@ export class Judge {
     const { world, stops } = this;
     const atMs = world.timeline.nowMs;
     const isForRank = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
-    const stop = { allocation, atMs, isForRank };
+    const { goal } = world;
+    const isRebalancing = goal === "spread" || goal === "crowding";
+    const stop = { allocation, atMs, isForRank, isOptional: isRebalancing || goal === "far" };
     this.report("safety", this.#safety.violation(stop, stops));
     this.report("safety", this.#oneAtATime.violation(stop));
     this.report("marks", this.#marks.stopViolation(stop));
     this.report("bounded harm", harmViolation(stop, stops, world));
-    if (!world.isRebalancing) this.report("borrowed ranks", this.loans?.stopViolation(stop));
-    if (world.isRebalancing) this.report("rebalancing", this.rebalancing.violation(stop));
+    if (!isRebalancing) this.report("borrowed ranks", this.loans?.stopViolation(stop));
+    if (isRebalancing) this.report("rebalancing", this.rebalancing.violation(stop));
     else this.report("sides", this.sides?.violation(stop, stops));
     const isOutward = this.sides?.crossings.some((one) => one.allocation === allocation && one.isOutward) === true;
     this.report("holding back", this.holdingBack.violation(stop, isOutward));

@@ -14,6 +14,8 @@ export interface Stop {
   atMs: number;
   /** The allocation's node had a good network. */
   isForRank: boolean;
+  /** The move only evens the group out. */
+  isOptional: boolean;
 }
 
 export class Safety {

@@ -84,8 +84,7 @@ describe("Failovers in two whole controllers", () => {
   });
 
   test("names the jobs that find no room, which also cause a notice after half an hour", async () => {
-    // A rebalancing move after five minutes begins the wait again.
-    const { texts, notices } = await play(38, {}, { loads: [0, 100, 0, 0, 100, 0] });
+    const { texts, notices } = await play(33, {}, { loads: [0, 100, 0, 0, 100, 0] });
     expect(texts).toEqual([
       expect.stringMatching(/0 of 2 jobs followed\. \w+ did not: .*does not fit on node-2 and node-5.* \w+ did not: /),
     ]);
