@@ -1,4 +1,5 @@
 import { NEVER_MARKED_SERVICES } from "../../../../src/agents/consul/marks.js";
+import type { RankedGroup, RankedJob } from "../../../../src/features/steering/explain/ranked-job.js";
 import { client, installed, onNomad, planned } from "../../../harness/install-plans.js";
 
 const READ = ["list-jobs", "read-job"];
@@ -99,5 +100,50 @@ describe("planInstall with --rebalance: the setting", () => {
 
   test("refuses an entry that could break out of the ACL policy", () => {
     expect(() => planned({}, { set: { rebalance: 'shop" {' } })).toThrow("is not NAMESPACE or NAMESPACE/JOB");
+  });
+});
+
+describe("planText with --rebalance", () => {
+  const UNEVEN = { from: { clientId: "a", count: 2 }, to: { clientId: "b", count: 0 } };
+  const TEMPLATE = { obstacleCode: "restarts-others", obstacle: "A move would restart the job proxy." };
+
+  function serviceJob(name: string, rebalancing: Partial<RankedGroup["rebalancing"]>, count = 2): RankedJob {
+    const [namespace, jobId] = name.split("/");
+    const places = [
+      { name: "zone-a", count },
+      { name: "zone-b", count: 0 },
+    ];
+    return { namespace, jobId, groups: [{ name: "main", count, places, rebalancing }] } as unknown as RankedJob;
+  }
+
+  function sectionFor(set: Record<string, string>, ...jobs: RankedJob[]) {
+    const { text } = planned({}, { set, details: { rebalancing: { jobs, warnings: [] } } });
+    return / Rebalance (.*) Access /.exec(text)?.[1];
+  }
+
+  test("counts the selected jobs, and names the groups that would move and what keeps the others in place", () => {
+    const section = sectionFor(
+      SHOP.set,
+      serviceJob("shop/web", { mode: "true", uneven: UNEVEN }),
+      serviceJob("shop/even", { mode: "true" }),
+      serviceJob("shop/trial", { mode: "dry-run", uneven: UNEVEN }),
+      serviceJob("shop/cart", { mode: "true", uneven: UNEVEN, ...TEMPLATE }),
+      serviceJob("shop/db", { mode: "true", uneven: UNEVEN, obstacleCode: "sticky-disk", obstacle: "It has data." }),
+      serviceJob("shop/dns", { uneven: UNEVEN, skipped: { code: "static-port", text: "" } }),
+      serviceJob("shop/cron", { skipped: { code: "no-check", text: "" } }, 1),
+      serviceJob("default/keyed", { mode: "true", uneven: UNEVEN }),
+    );
+    expect(section).toBe(
+      "5 jobs are selected. No job is changed. These uneven groups would move: shop/web (zone-a 2, zone-b 0). " +
+        "Not selected (static port): shop/dns. Cannot move (sticky disk): shop/db. " +
+        "shop/cart cannot move. A move would restart the job proxy.",
+    );
+  });
+
+  test("names an entry that matches no job, because a mistyped exception protects nothing", () => {
+    const set = { rebalance: "shop", "rebalance-except": "shop/postgers" };
+    expect(sectionFor(set, serviceJob("shop/postgres", { mode: "true" }))).toBe(
+      "1 job is selected. No job is changed. No group would move now. No service job matches shop/postgers.",
+    );
   });
 });
