@@ -40,7 +40,7 @@ job "api" {
     count = 3
 
     # Callers get this long to stop using an allocation. If you move the service into the task, move this line too.
-    shutdown_delay = "5s"
+    shutdown_delay = "20s"
 
     network {
       port "http" {}

@@ -13,7 +13,7 @@ job "web" {
   group "web" {
     count = 4
 
-    # Replace this task with your own. If you add a service, it needs a check and a shutdown_delay.
+    # Replace this task with your own. If you add a service, it needs a check and shutdown_delay = "20s".
     task "sleep" {
       driver = "raw_exec"
 
