@@ -1,7 +1,7 @@
 /** Says which allocations a task group lacks, and which of its allocations do not serve. It is pure. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import { isUnknown, type ProblemOf } from "../health/health.js";
-import { healthText } from "../health/health-text.js";
+import { healthText, type UnhealthyAllocation } from "../health/health-text.js";
 
 export interface GroupHealth {
   /** Each sentence names a missing or an unhealthy allocation. */
@@ -21,9 +21,21 @@ export function groupHealth(count: number, allocations: readonly GroupAllocation
   });
   const known = unhealthy.filter(({ problem }) => !isUnknown(problem));
   return {
-    problems: [...missingTexts(count - live.length, allocations), ...known.map(healthText)],
+    problems: [...missingTexts(count - live.length, allocations), ...known.map((one) => problemText(one, allocations))],
     hasUnreadChecks: known.length < unhealthy.length,
   };
+}
+
+/** Nomad starts a replacement only after its predecessor has ended, which a `shutdown_delay` can put off for minutes. */
+function problemText(unhealthy: UnhealthyAllocation, allocations: readonly GroupAllocation[]): string {
+  const { allocationId, node } = unhealthy;
+  const pending = allocations.find(({ id, status }) => id === allocationId && status === "pending");
+  const old = allocations.find(({ name, isLive, status }) => name === pending?.name && !isLive && status === "running");
+  if (old === undefined) return healthText(unhealthy);
+  return (
+    `Allocation ${allocationId.slice(0, 8)} on ${node} starts once allocation ${old.id.slice(0, 8)} on ${old.clientName} ` +
+    "has shut down."
+  );
 }
 
 function missingTexts(missing: number, allocations: readonly GroupAllocation[]): string[] {

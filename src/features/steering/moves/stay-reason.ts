@@ -79,9 +79,10 @@ const REASONS = {
     "no-room-on-better-nodes": noRoomText,
     "no-room-on-far-nodes": noRoomText,
     "no-room-to-rebalance": noRoomText,
-    "rebalancing-given-up": ({ moves, untilMs }: { moves: number; untilMs: number }, nowMs) =>
+    // The rest can last for weeks, so the time always has its date.
+    "rebalancing-given-up": ({ moves, untilMs }: { moves: number; untilMs: number }) =>
       `Nomad placed ${moves} replacements where they did not even the group out. ` +
-      `The leader tries again at ${formatUtcTime(untilMs, nowMs)} UTC, or when the job's placement rules change.`,
+      `The leader tries again at ${formatUtcTime(untilMs, Infinity)} UTC, or when the job's placement rules change.`,
     "too-few-better-nodes": ({ needed, sampled }: { needed: number; sampled: number }) =>
       `Fewer than ${needed} better nodes have room for the allocation. ` +
       `Nomad scores only a sample of ${sampled} nodes, which might not include a better one.`,

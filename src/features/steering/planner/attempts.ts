@@ -34,8 +34,9 @@ interface Review extends ObservedJob {
 const LASTING_AFTER_MS = 1_800_000;
 /** Nomad repeats its choice until the clients' loads have changed. */
 const REST_MS = 3_600_000;
-/** A group rests for this long after its last allowed miss. Fewer misses are forgotten after the same time. */
+/** A group rests for this long after its last allowed miss, and for twice as long after each further series of misses. */
 const LONG_REST_MS = 86_400_000;
+const MAX_REST_MS = 30 * LONG_REST_MS;
 /** This keeps the ledger far below the size limit of a KV value. */
 const MAX_MOVED = 500;
 
@@ -103,7 +104,7 @@ export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt 
   const review = { ...observed, goal, layout };
   const poorClients = attempt.poorClients.filter(({ atMs }) => ageOf(atMs, observed.nowMs) < REST_MS);
   const judged = judge({ ...attempt, poorClients }, review);
-  return goal.tries.hasRests ? endWithTime(judged, observed.nowMs) : endWithChange(judged, review);
+  return goal.tries.hasRests ? endWithTime(judged, goal.tries.limit, observed.nowMs) : endWithChange(judged, review);
 }
 
 /** Returns whether the move has reached its goal, or undefined while that is not known. */
@@ -144,10 +145,15 @@ function judge(attempt: Attempt, review: Review): Attempt {
   return { ...missed, poorClients: [...attempt.poorClients, ...poorIds.map((id) => ({ id, atMs }))] };
 }
 
-function endWithTime(attempt: Attempt, nowMs: number): Attempt | undefined {
+function longRestMs(misses: number, limit: number): number {
+  return Math.min(LONG_REST_MS * 2 ** (Math.floor(misses / limit) - 1), MAX_REST_MS);
+}
+
+/** Misses are remembered for a day, or for twice their long rest, so that the next series follows on. */
+function endWithTime(attempt: Attempt, limit: number, nowMs: number): Attempt | undefined {
   const { result, misses, atMs, missedAtMs = atMs } = attempt;
-  const isRemembered = misses > 0 && ageOf(missedAtMs, nowMs) < LONG_REST_MS;
-  if (isRemembered || result === "open") return ageOf(atMs, nowMs) < 2 * LONG_REST_MS ? attempt : undefined;
+  const isRemembered = ageOf(result === "open" ? atMs : missedAtMs, nowMs) < 2 * longRestMs(misses, limit);
+  if (misses > 0 && isRemembered) return attempt;
   return result === "gain" && ageOf(atMs, nowMs) < REST_MS ? { ...attempt, misses: 0 } : undefined;
 }
 
@@ -186,7 +192,8 @@ export function reasonNotToRepeat(move: NextMove, waitMs: number): StayReason | 
   const { allocation, group, client, goal } = candidate;
   const { nowMs } = observed;
   const own = attemptOf(move, goal.tries);
-  const limit = goal.tries.limit(candidate);
+  const { limit: usualLimit, limitOnFaultyNode = usualLimit } = goal.tries;
+  const limit = candidate.isOnFaultyNode ? limitOnFaultyNode : usualLimit;
   if (goal.tries.hasRests) return own?.result === "miss" ? reasonToRest(own, limit, nowMs) : undefined;
   const missed = [own, attemptOf(move, goal.tries.alsoCounts)].flatMap((one) => (one?.misses ? one : []));
   const misses = missed.reduce((sum, one) => sum + one.misses, 0);
@@ -206,8 +213,13 @@ function reasonToRest(
   limit: number,
   nowMs: number,
 ): StayReason | undefined {
-  if (misses >= limit) return { code: "rebalancing-given-up", moves: misses, untilMs: missedAtMs + LONG_REST_MS };
-  return ageOf(missedAtMs, nowMs) < REST_MS ? { code: "rebalancing-missed", untilMs: missedAtMs + REST_MS } : undefined;
+  const endsSeries = misses % limit === 0;
+  const restMs = endsSeries ? longRestMs(misses, limit) : REST_MS;
+  if (ageOf(missedAtMs, nowMs) >= restMs) return undefined;
+  const untilMs = missedAtMs + restMs;
+  return endsSeries
+    ? { code: "rebalancing-given-up", moves: misses, untilMs }
+    : { code: "rebalancing-missed", untilMs };
 }
 
 /** Returns true for an inward move to the only near client, if that runs as many of the group as the allocation's own. */

@@ -128,7 +128,9 @@ function choose(
   if (free.length === 0 && ranked.isOnFaultyNode)
     return { stay: { code: "no-allowed-node", rules: ["distinct_hosts"] } };
   if (free.length === 0) return { stay: measure.whenTaken ?? { code: "better-nodes-taken" } };
-  const rules = free.map(createRuleCheck(ranked, comparison));
+  const rules = free.map(
+    createRuleCheck(ranked, comparison, { isRebalancing: measure.goal.urgency === "rebalancing" }),
+  );
   const targets = free.filter((_, i) => rules[i] === undefined);
   if (targets.length > 0) return { targets };
   const code = ranked.isOnFaultyNode ? "no-allowed-node" : "own-rules";

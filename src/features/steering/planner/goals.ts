@@ -30,17 +30,18 @@ export interface Goal {
 /** Goals with the same tries share a group's count of misses (attempts.ts). */
 export interface Tries {
   /** The limit on a group's misses, and on an allocation's moves without a lasting gain. */
-  limit: (moved: RankedAllocation) => number;
+  limit: number;
+  limitOnFaultyNode?: number;
   /** The misses of these more urgent tries count too, because the replacement could land where theirs did. */
   alsoCounts?: Tries;
   /** A miss is followed by a rest, and ends with time. Otherwise, it ends when the ranks or the clients change. */
   hasRests?: boolean;
 }
 
-const OFF_FAULTY: Tries = { limit: ({ isOnFaultyNode }) => (isOnFaultyNode ? 5 : 3) };
-const INWARD: Tries = { limit: () => 3, alsoCounts: OFF_FAULTY };
-const OUTWARD: Tries = { limit: () => 3 };
-const EVENING_OUT: Tries = { limit: () => 3, hasRests: true };
+const OFF_FAULTY: Tries = { limit: 3, limitOnFaultyNode: 5 };
+const INWARD: Tries = { limit: 3, alsoCounts: OFF_FAULTY };
+const OUTWARD: Tries = { limit: 3 };
+const EVENING_OUT: Tries = { limit: 3, hasRests: true };
 
 const hadRank = ({ rank, policy }: RankedAllocation) => `Its node had rank ${rank} by policy ${policy}.`;
 

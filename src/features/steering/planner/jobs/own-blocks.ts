@@ -60,6 +60,7 @@ export function canCancelRanks({ affinities }: MovableGroup): boolean {
 export function createRuleCheck(
   { allocation, group, isOnFaultyNode }: Pick<RankedAllocation, "allocation" | "group" | "isOnFaultyNode">,
   { live, valuesOf }: JobLayout,
+  { isRebalancing }: { isRebalancing: boolean },
 ): (target: string) => string | undefined {
   const propertyOf = (id: string, attribute: string) => valuesOf(id)(attribute);
   /** Returns a function that counts the other allocations with a client's value. Nomad avoids a client without one. */
@@ -94,8 +95,19 @@ export function createRuleCheck(
     name: nameOf("affinity", one),
     isAgainst: (id: string) => loses(id, [one]) && loses(id, judged),
   }));
-  const rules = isOnFaultyNode ? constraints : [...constraints, ...spreads, ...affinities];
+  // The leader must not run a user's regular expression. Clients with equal values get equal scores, whatever the operator.
+  const unevaluated = (isRebalancing ? group.affinities.filter(isUnevaluated) : []).map((one) => ({
+    name: nameOf("affinity", one),
+    isAgainst: (id: string) =>
+      [one.attribute, one.value].some((side) => propertyOf(id, side) !== propertyOf(allocation.clientId, side)),
+  }));
+  const rules = isOnFaultyNode ? constraints : [...constraints, ...spreads, ...affinities, ...unevaluated];
   return (target) => rules.find(({ isAgainst }) => isAgainst(target))?.name;
+}
+
+/** Returns true for an affinity of the job's own whose outcome is not known here. Its value can name an attribute too. */
+function isUnevaluated({ attribute, operator, value }: MovableGroup["affinities"][number]): boolean {
+  return policyOfAttribute(attribute) === undefined && (!MATCHES_IF_EQUAL.has(operator) || value.startsWith("${"));
 }
 
 /** Returns one of the job's own spreads for each attribute. In Nomad, the targets of the job beat those of the group. */
@@ -122,11 +134,13 @@ export function skewChange(
     return value === undefined || percentByValue.size === 0 || percentByValue.has(value) ? value : OTHER_VALUES;
   };
   const used = groupByKey(usedIds, targetOf);
+  const percentOf = (target: string) => percentByValue.get(target) ?? leftOver;
   // The surplus is in hundredths of an allocation, which keeps it a whole number.
-  const surplusOf = (target: string) =>
-    100 * (used.get(target)?.length ?? 0) - count * (percentByValue.get(target) ?? leftOver);
+  const surplusOf = (target: string) => 100 * (used.get(target)?.length ?? 0) - count * percentOf(target);
   return (fromId, toId) => {
     const [from, to] = [targetOf(fromId), targetOf(toId)];
+    // Nomad gives a value without a share its worst score, however crowded the others are.
+    if (to !== undefined && percentOf(to) <= 0) return Infinity;
     // Nomad avoids a client without the attribute, but would often choose it again once the others are even.
     if (from === to || from === undefined) return 0;
     return to === undefined ? Infinity : surplusOf(to) - surplusOf(from) + 100;

@@ -32,7 +32,8 @@ export function findUnevenness(
   for (const measure of measures.filter(({ goal }) => goal.urgency === "rebalancing"))
     for (const from of [...new Set(used)].sort((a, b) => countOn(layout, b) - countOn(layout, a))) {
       const allocation = job.live.find((one) => one.clientId === from.id && groups.get(one.group) === group);
-      const ruleAgainst = allocation && createRuleCheck({ allocation, group, isOnFaultyNode: false }, job);
+      const ruleAgainst =
+        allocation && createRuleCheck({ allocation, group, isOnFaultyNode: false }, job, { isRebalancing: true });
       const [to] = free
         .filter((one) => gainOf(measures, from, one) === measure && ruleAgainst?.(one.id) === undefined)
         .sort((a, b) => measure.changeOf(from, a) - measure.changeOf(from, b));

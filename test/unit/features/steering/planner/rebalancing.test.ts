@@ -121,6 +121,35 @@ describe("rebalancing", () => {
       group: { ...BY_ZONE, Affinities: [{ LTarget: ZONE, Operand: "=", RTarget: "c", Weight: -50 }] },
       stops: 0,
     },
+    ...[
+      { Operand: "regexp", RTarget: "^a$" },
+      { Operand: "set_contains_any", RTarget: "a,d" },
+      { Operand: "<", RTarget: "b" },
+      { Operand: "=", RTarget: "${meta.home}" },
+    ].flatMap((test) => {
+      const group = { Affinities: [{ LTarget: ZONE, Weight: 100, ...test }] };
+      const crowded = `a crowded client with an affinity ${test.Operand} ${test.RTarget}`;
+      return [
+        { title: `${crowded}, alone in its zone`, onNodes: [1, 1, 1, 1], zones: "abc", group, stops: 0 },
+        { title: `${crowded}, beside an equal one`, onNodes: [1, 1, 1, 1], zones: "aab", group, stops: 1 },
+      ];
+    }),
+    ...[
+      { a: 50, b: 50 },
+      { a: 50, b: 50, c: 0 },
+    ].map((percents) => ({
+      title: `an empty zone without a share in ${JSON.stringify(percents)}, while zone b is down`,
+      onNodes: [1, 1, 1, 2, 2, 2],
+      zones: "aacc",
+      group: { Spreads: [spreadOn(ZONE, percents)] },
+      stops: 0,
+    })),
+    {
+      title: "a zone without a share that the group can leave",
+      onNodes: [1, 2, 3, 5],
+      group: { Spreads: [spreadOn(ZONE, { a: 50, b: 50 })] },
+      stops: 1,
+    },
     { title: "a group that opts out", ...UNEVEN, group: { ...BY_ZONE, Meta: { ibrl_rebalance: "false" } }, stops: 0 },
     { title: "a sticky disk", ...UNEVEN, group: { ...BY_ZONE, EphemeralDisk: { Sticky: true } }, stops: 0 },
     { title: "a pair without ibrl_min_healthy", onNodes: [1, 1], stops: 1 },
@@ -360,14 +389,42 @@ describe("a miss of rebalancing", () => {
     expect(await nodesAfterMinutes(7)).toBe("234");
   });
 
-  test("is forgotten after a day", async () => {
-    const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, landsOn: 2 });
-    await nodesAfterMinutes(130);
-    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["rebalancing-given-up"]]);
-    await model.passSeconds(23.9 * 3_600);
-    expect(model.calls).toHaveLength(3);
-    await nodesAfterMinutes(10);
-    expect([model.calls.length, await model.stayCodes()]).toEqual([4, ["rebalancing-missed"]]);
+  /** Lets the group miss once, and then pretends that it has so many misses, of which the last was days ago. */
+  async function afterMisses(misses: number, daysAgo: number) {
+    const setting = cluster({ ...UNEVEN, landsOn: 2 });
+    const { model, nodesAfterMinutes } = setting;
+    await nodesAfterMinutes(7);
+    const ledger = await model.ledger();
+    const atMs = model.time.nowMs() - Math.round(daysAgo * 86_400_000);
+    const groupAttempts = ledger.following?.groupAttempts?.map((one) => ({ ...one, misses, atMs, missedAtMs: atMs }));
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...ledger, following: { stays: [], groupAttempts } }));
+    return { ...setting, missesNow: async () => (await model.ledger()).following?.groupAttempts?.[0]?.misses };
+  }
+
+  test.each([
+    { misses: 3, days: 1 },
+    { misses: 6, days: 2 },
+    { misses: 9, days: 4 },
+    { misses: 18, days: 30 },
+    { misses: 60, days: 30 },
+  ])("rests the group for $days days after miss $misses, and then begins the next series", async ({ misses, days }) => {
+    const fiveMinutesInDays = 5 / (24 * 60);
+    const { model, nodesAfterMinutes, missesNow, reason } = await afterMisses(misses, days - fiveMinutesInDays);
+    const endsOn = new Date(model.time.nowMs() + 300_000).toISOString().slice(0, 10);
+    await nodesAfterMinutes(4.5);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([1, ["rebalancing-given-up"]]);
+    expect(await reason()).toContain(`tries again at ${endsOn} `);
+    await nodesAfterMinutes(3);
+    expect([await missesNow(), await model.stayCodes()]).toEqual([misses + 1, ["rebalancing-missed"]]);
+  });
+
+  test.each([
+    { misses: 2, days: 1 },
+    { misses: 6, days: 4 },
+  ])("is forgotten $days days after miss $misses", async ({ misses, days }) => {
+    const { nodesAfterMinutes, missesNow } = await afterMisses(misses, days);
+    await nodesAfterMinutes(3);
+    expect(await missesNow()).toBe(1);
   });
 
   test("includes a replacement that ends its crowding on a worse rank", async () => {
