@@ -1,7 +1,6 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { type Hold, revertCommand } from "../../../agents/nomad/steering/stuck-job.js";
-import type { NomadVolumes } from "../../../agents/nomad/volumes.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
@@ -78,7 +77,7 @@ export async function removeInstall(connections: Connections, removal: Removal, 
   await revokeAccess(connections, record.id);
   await deleteTaskVariables(nomad);
   if (survey.serverVersions.every((version) => nomadHas("dynamicHostVolumes", version)))
-    leftovers.push(...(await removeVolumes(nomad.volumes, held, purges)));
+    leftovers.push(...(await removeVolumes(connections, held, purges)));
   leftovers.push(...(await removeMeasurements(connections, held, survey)));
   const holds = held.holds();
   const isComplete = holds.length === 0;
@@ -113,19 +112,28 @@ async function removeMeasurements(connections: Connections, held: HeldClients, {
     : [{ what: "Some clients are down and still have measurements in their metadata. When they are back", commands }];
 }
 
-/** Without --purge, a client that is down keeps its volume, because it may only be switched off. */
-async function removeVolumes(volumes: NomadVolumes, held: HeldClients, purges: boolean): Promise<Leftover[]> {
-  const commands: string[] = [];
+/**
+ * Without --purge, a client that is down keeps its volume, because it may only be switched off. So does one that Nomad
+ * has removed, but only -force deletes that volume.
+ */
+async function removeVolumes({ nomad }: Connections, held: HeldClients, purges: boolean): Promise<Leftover[]> {
+  const { volumes } = nomad;
+  const known = new Set((await nomad.clients()).map(({ id }) => id));
+  const down = { what: "Some clients are down and still have volumes. When they are back", commands: [] as string[] };
+  const removed = {
+    what: "Nomad still lists the volumes of clients that it has removed. To delete them",
+    commands: [] as string[],
+  };
   const isHeld = (clientId: string) => held.isHeld(clientId);
   for (const name of purges ? [PROGRAM_VOLUME, STATE_VOLUME] : [PROGRAM_VOLUME]) {
     const { failed } = await deleteVolumes(volumes, { name, force: purges, isHeld }, systemClock);
     const left = failed.length === 0 ? [] : await volumes.named(name);
-    for (const { id, clientId } of left)
-      if (failed.some(({ client }) => client === clientId)) commands.push(`nomad volume delete -type host ${id}`);
+    for (const { id, clientId } of left.filter(({ clientId }) => failed.some(({ client }) => client === clientId))) {
+      if (known.has(clientId)) down.commands.push(`nomad volume delete -type host ${id}`);
+      else removed.commands.push(`nomad volume delete -type host -force ${id}`);
+    }
   }
-  return commands.length === 0
-    ? []
-    : [{ what: "Some clients are down and still have volumes. When they are back", commands }];
+  return [down, removed].filter(({ commands }) => commands.length > 0);
 }
 
 /** A federation server's data is not the install's. The next run needs the ledger's entries of held clients. */
