@@ -5,6 +5,7 @@
 import { isIP } from "node:net";
 import { Args, Flags } from "@oclif/core";
 import type { ProbeSample } from "../beacon/quality/statistics.js";
+import { quoteForShell } from "../base/text/shell-word.js";
 import { omitUndefined } from "../base/omit-undefined.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
@@ -338,7 +339,8 @@ export default class Probe extends PlainCommand {
     const { readProbeSecretFile } = await import("../runtime/settings/key-files.js");
     try {
       const { key, exposed } = readProbeSecretFile(path);
-      if (exposed) this.logToStderr(`warning: other users of this host can read ${path}: chmod 600 it`);
+      if (exposed)
+        this.logToStderr(`warning: other users of this host can read ${path}. Run: chmod 600 ${quoteForShell(path)}`);
       return key;
     } catch (error) {
       throw new UsageError(`--key-file ${path}: ${(error as Error).message}`);

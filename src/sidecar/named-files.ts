@@ -34,7 +34,7 @@ export function checkAllowList(path: string, operatorKeys: ReadonlySet<string>):
     throw new SettingsError(
       "--allow-list",
       `${path} is not a signed allow-list (${result.reason}: ${result.detail}). ` +
-        "Use the file that `hypercore trust allow` saves beside the operator's key",
+        "Use the file that `hypercore trust allow NODE` saves beside the operator's key",
     );
   const { hex } = result.signed.key;
   if (operatorKeys.size > 0 && !operatorKeys.has(hex))

@@ -43,7 +43,7 @@ export const TRUST_MEANING: Readonly<Record<TrustState, { means: string; todo: s
   },
   unlisted: {
     means: "the node is not on the operator's allow-list",
-    todo: "if the node is yours, add it with `hypercore trust allow`; otherwise find out who runs it",
+    todo: "if the node is yours, add it with `hypercore trust allow NODE`; otherwise find out who runs it",
   },
   unverified: {
     means:

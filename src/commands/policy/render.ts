@@ -55,7 +55,7 @@ export default class PolicyRender extends PlainCommand {
     const { count, hard } = flags;
     if (!POLICY_NAME_RULE.test(name))
       throw new UsageError(
-        `${printable(name)} is not a policy name. Store a file with \`hypercore policy put\` first.`,
+        `${printable(name)} is not a policy name. Store a file with \`hypercore policy put FILE\` first.`,
       );
     const { spread, hasTarget, warnings } = await checkRender({ name, count, hard, spread: flags.spread }, flags);
     const blocks = rankBlocks(name, { count, hard, spread });

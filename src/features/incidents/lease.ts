@@ -192,7 +192,8 @@ export class Lease {
       this.deps.logger.warn(
         {
           prefix: INCIDENTS_PREFIX,
-          advice: "Update the token's ACL policy to the one that `hypercore acl render` prints, or use --no-incidents.",
+          advice:
+            "Update the token's ACL policy to the one that `hypercore acl render --node NODE` prints, or use --no-incidents.",
         },
         "this sidecar cannot store incidents or send notifications, because its Consul token has no write permission for incidents",
       );

@@ -217,7 +217,9 @@ export class Placer {
         ...(hasFailed ? [`For the full output, run: hypercore cluster logs ${ended.id.slice(0, 8)}`] : []),
         ...(ended === undefined || hasFailed
           ? []
-          : ["For a program that runs to completion, use `hypercore cluster run`. The spawn command is for services"]),
+          : [
+              "For a program that runs to completion, use `hypercore cluster run --image-ref IMAGE`. The spawn command is for services",
+            ]),
         ...warnings.map((warning) => `Note: ${warning}`),
       ].join("\n"),
     );

@@ -35,7 +35,7 @@ export function checkRankedNames(entries: readonly string[]): void {
   if (notAName !== undefined)
     throw new SettingsError(
       "--nomad-policies",
-      `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put\`, and give its name, ` +
+      `${JSON.stringify(notAName)} is not a policy name. Store a file with \`hypercore policy put FILE\`, and give its name, ` +
         "or a prefix followed by *",
     );
 }

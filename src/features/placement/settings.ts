@@ -34,7 +34,7 @@ export const PLACEMENT_SETTINGS = [
     "list",
     "Names of stored or shipped policies by which the placement leader ranks the Nomad clients. " +
       "The leader writes the ranks into the clients' metadata, where the affinity blocks from `hypercore policy " +
-      "render` read them. The leader needs the Nomad ACL policy nomad-metadata.hcl. " +
+      "render POLICY` read them. The leader needs the Nomad ACL policy nomad-metadata.hcl. " +
       "Patterns such as `near-*` match up to 16 stored policies, without a restart.",
   ),
   placementSetting(
@@ -58,7 +58,7 @@ export const PLACEMENT_SETTINGS = [
   placementSetting(
     "job-drivers",
     "list",
-    "Nomad task drivers that `hypercore cluster spawn` can use. Add raw_exec or qemu only if you trust all " +
+    "Nomad task drivers that spawned workloads can use. Add raw_exec or qemu only if you trust all " +
       "callers, because workloads with these drivers can read the host's files.",
     { default: "docker,exec,java,podman" },
   ),

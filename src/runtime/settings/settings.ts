@@ -84,7 +84,7 @@ export const CORE_SETTINGS = [
   trustSetting(
     "allow-list",
     "path",
-    "File with a signed allow-list from `hypercore trust allow`. The sidecar rejects any allow-list in Consul " +
+    "File with a signed allow-list from `hypercore trust allow NODE`. The sidecar rejects any allow-list in Consul " +
       "KV that is older than this file's, even on its first start.",
   ),
   trustSetting(

@@ -15,7 +15,7 @@ export type NodeCauseHint =
 
 export const NO_WRITES_CURE =
   "Check the logs of Consul's servers, and whether their disks are full or slow. " +
-  "If `consul kv put` works on another node, check the connection from this node to the servers.";
+  "If `consul kv put KEY VALUE` works on another node, check the connection from this node to the servers.";
 
 /** A stolen token can cause a new key too, so no command that accepts it may come before the comparison. */
 export function newKeyWords(node: string): CauseWords {
@@ -47,5 +47,5 @@ export const ALL_OVERDUE_WORDS: CauseWords = {
   proof: "Consul still serves reads, but no sidecar has written new results.",
   cure:
     "The sidecars' Consul token may have been revoked: `hypercore install` replaces it. " +
-    "If `consul kv put` fails too, check the disks of Consul's servers. Otherwise check this host's clock.",
+    "If `consul kv put KEY VALUE` fails too, check the disks of Consul's servers. Otherwise check this host's clock.",
 };

@@ -22,8 +22,8 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     fix:
       reason ||
       "Find the allocation with `hypercore cluster explain`, and fix the failing check that it reports, " +
-        "or the cause that `nomad alloc status` shows. " +
-        "If Nomad has stopped trying, run `nomad job eval -force-reschedule` for the job.",
+        "or the cause that `nomad alloc status ALLOC` shows. " +
+        "If Nomad has stopped trying, run `nomad job eval -force-reschedule JOB`.",
     resolvedText: "All failed replacements have recovered, or are no longer needed.",
   }),
   "move-blocked": ({ names, count, oldest, since, reason }) => ({
@@ -42,7 +42,7 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
     text: `The ranks of ${count === 1 ? "1 policy" : `${count} policies`} are frozen: ${names}.`,
     proof: `The placement leader has been unable to rank the clients for ${oldest} ${since}: ${asSentence(reason)}`,
     fix:
-      "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove`." +
+      "Fix that cause, and the ranks are updated again. If the policy is unused, remove it with `hypercore policy remove POLICY`." +
       (count > 1 ? " `hypercore policy list` shows the cause for each policy." : ""),
     resolvedText: "The clients' ranks are being updated again, or their placement policy is no longer in use.",
   }),

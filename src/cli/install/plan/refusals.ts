@@ -240,6 +240,6 @@ export function spawnedWorkloadRefusal({ spawnedWorkloads, otherPlacers }: Surve
   if (spawnedWorkloads.length === 0 || otherPlacers.length > 0) return [];
   return [
     `Workloads from \`cluster spawn\` would no longer fail over: ${someNames(spawnedWorkloads)}. ` +
-      "Stop them first with `nomad job stop`.",
+      "Stop them first with `nomad job stop JOB`.",
   ];
 }

@@ -63,12 +63,12 @@ export function obstacleLines({ knownObstacles }: Plan): string[] {
 
 function trustText({ parsed: { trustMode, allowNameReuse } }: Plan): string | false {
   if (trustMode === "open") return false;
-  if (trustMode === "allow-list") return "You must approve each new client's key with `hypercore trust allow`.";
+  if (trustMode === "allow-list") return "You must approve each new client's key with `hypercore trust allow NODE`.";
   return allowNameReuse
     ? "A new machine can reuse the node name of a removed machine without your approval. " +
         "So can anyone with write access to both that node and " +
         "IBRL's records in Consul. To approve such machines yourself, add --set allow-name-reuse=false."
-    : "If a new machine reuses the node name of a removed machine, you must approve it with `hypercore trust allow`. " +
+    : "If a new machine reuses the node name of a removed machine, you must approve it with `hypercore trust allow NODE`. " +
         "To allow the names of the current clients to be reused without approval, " +
         "add --set allow-name-reuse=true. SECURITY.md describes the risks.";
 }

@@ -2,7 +2,8 @@
 import type { SpawnSpec } from "../spawn-order.js";
 import type { Json, JsonObject } from "./job-template.js";
 
-export const OWN_JOB_ADVICE = "For such a job, paste the output of `hypercore policy render` into your own job file";
+export const OWN_JOB_ADVICE =
+  "For such a job, paste the output of `hypercore policy render POLICY` into your own job file";
 
 /** Returns why the template cannot start this workload, or undefined if it can. `namespace` is the sidecar's. */
 export function templateRefusal(
@@ -20,7 +21,7 @@ export function templateRefusal(
   if (Periodic || ParameterizedJob) return `is periodic or parameterized, so it starts nothing. ${OWN_JOB_ADVICE}`;
   if (copiesOf(template) === 0) return "has the count 0, so it starts nothing. Set Count to 1";
   if (isSystemJob(template) && !allowOverlap && !batch)
-    return "is a system job, which Nomad does not stop on a node that is cut off. Start it with `nomad job run`";
+    return "is a system job, which Nomad does not stop on a node that is cut off. Start it with `nomad job run FILE`";
   return undefined;
 }
 

@@ -84,7 +84,8 @@ export class JobMoves {
       if (isFirstAttempt)
         this.deps.logger.error(
           { job: id, node: due.from },
-          `workload is stuck: ${SERVICE_EXITED_REASON}. Use \`hypercore cluster run\` for a program that runs to completion`,
+          `workload is stuck: ${SERVICE_EXITED_REASON}. ` +
+            "Use `hypercore cluster run --image-ref IMAGE` for a program that runs to completion",
         );
       return SERVICE_EXITED_REASON;
     }

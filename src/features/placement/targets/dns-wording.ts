@@ -11,7 +11,7 @@ const DNS_ERRORS: Readonly<Record<string, string>> = {
   ETIMEOUT: "the DNS server does not answer",
   ECONNREFUSED: "the DNS server cannot be reached",
 };
-const FIX_SUBNETS = "To correct --subnets, repeat `hypercore policy put` with --force.";
+const FIX_SUBNETS = "To correct --subnets, repeat `hypercore policy put ...` with --force.";
 
 export function dnsProblemText(selector: string, [instance]: readonly Instance[], context: TargetContext): string {
   const { service: host } = parseSelector(selector);

@@ -36,7 +36,7 @@ export function fixLines(
 ): string[] {
   const { job, group, policy } = ranking;
   if (!ranking.isCopyable)
-    return ["To rank only the job's nodes, `hypercore policy put --among` needs a policy file of version 2."];
+    return ["To rank only the job's nodes, `hypercore policy put ... --among` needs a policy file of version 2."];
   if (selectors === undefined)
     return [
       "To steer the job, give its nodes a common class or meta value, " +

@@ -72,7 +72,7 @@ export function balanceNote({ balance, unmetSpread = "the zones", policies }: Ra
   const zoneSpread =
     policies.length === 0
       ? "add a spread block over the attribute that has your zones, such as ${meta.zone} or ${node.datacenter}"
-      : "use the blocks of `hypercore policy render --spread`";
+      : "use the blocks of `hypercore policy render POLICY --spread`";
   const notes: Partial<Record<Balance, string>> = {
     "missing-label": `${spread} has no effect on clients that lack this attribute. Correct its name, or set it on each client.`,
     conflict: `${spread} is not met, and any move toward it would go against another spread. Remove one of the two, or add clients.`,

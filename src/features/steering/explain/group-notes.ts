@@ -79,7 +79,7 @@ export function jobFileNotes(
   if (canCancelRanks)
     notes.push(
       "Warning: the job's own affinities can cancel the weights of the ranks exactly. Nomad before 1.10.2 then prefers the " +
-        "worse nodes. Paste the output of `hypercore policy render` again, or change one weight by 1.",
+        "worse nodes. Paste the output of `hypercore policy render POLICY` again, or change one weight by 1.",
     );
   return notes;
 }

@@ -11,7 +11,7 @@ import { RANK_KEY_PREFIX, rankAttribute } from "../ranks/rank.js";
 import { MAX_ENTRIES, seenNow, type StoredNotices } from "./stored-notices.js";
 
 const REASON =
-  "Consul KV no longer has this policy, but a job uses its old ranks. Store it again with `hypercore policy put`.";
+  "Consul KV no longer has this policy, but a job uses its old ranks. Store it again with `hypercore policy put FILE`.";
 const WAIT_MS = 60_000;
 /** A search reads every job, and ranks that no job uses can stay for ever. */
 const SEARCH_INTERVAL_MS = { used: 180_000, unused: 900_000 };

@@ -36,7 +36,7 @@ describe("planText: new clients", () => {
       "an allow-list",
       {},
       { set: { "trust-mode": "allow-list", "operator-key": keyOf(1) } },
-      /each new client's key with `hypercore trust allow`/,
+      /each new client's key with `hypercore trust allow NODE`/,
     ],
   ])("says what they need with %s", (_, facts, flags, text) => {
     expect(planned(facts, flags).text).toMatch(text);

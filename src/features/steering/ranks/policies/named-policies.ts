@@ -22,7 +22,7 @@ export interface NamedPoliciesDeps {
 
 export class MissingPolicyError extends PlacementError {
   constructor(name: string) {
-    super("invalid", `the policy ${name} is neither stored nor shipped. Store it with \`hypercore policy put\``);
+    super("invalid", `the policy ${name} is neither stored nor shipped. Store it with \`hypercore policy put FILE\``);
   }
 }
 

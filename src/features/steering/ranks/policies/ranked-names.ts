@@ -22,7 +22,7 @@ export function expandNames(entries: readonly string[], stored: readonly string[
     const first = surplus.find((name) => matchesPattern(policy, name));
     const problem =
       `The patterns in --nomad-policies can match at most ${MAX_MATCHED_POLICIES} policies, which leaves out ` +
-      `${surplus.length}, such as ${first}. Remove unused ones with \`hypercore policy remove\`.`;
+      `${surplus.length}, such as ${first}. Remove unused ones with \`hypercore policy remove POLICY\`.`;
     return { policy, ...(first !== undefined && { problem }), warnings: [] };
   });
   return { names: [...entries.filter((entry) => !isPattern(entry)), ...matched.sort()], patterns };

@@ -35,7 +35,7 @@ export async function removePolicy(deps: RemovePolicyDeps, name: string, signal:
     const list = named.slice(0, MAX_NAMED_JOBS).join(", ") + (jobs.length > MAX_NAMED_JOBS ? " and others" : "");
     throw new PlacementError(
       "conflict",
-      `${name} is used by ${list}. Remove the output of \`hypercore policy render\` from those jobs, or stop them`,
+      `${name} is used by ${list}. Remove the output of \`hypercore policy render ${name}\` from those jobs, or stop them`,
     );
   }
   await consul.kvDelete(policyNameKey(name), { signal });

@@ -31,7 +31,7 @@ describe("explainJobs", () => {
 
   test("advises only to store a policy that is gone, once for all its jobs", async () => {
     expect(await warningsFor(["near-ledger", "near-ledger"])).toEqual([
-      "The ranks are frozen, because the policy near-ledger is neither stored nor shipped. Store it with `hypercore policy put`.",
+      "The ranks are frozen, because the policy near-ledger is neither stored nor shipped. Store it with `hypercore policy put FILE`.",
     ]);
   });
 

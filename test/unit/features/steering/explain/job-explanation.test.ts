@@ -552,7 +552,7 @@ describe("a gathered group", () => {
     const api = await explanationOf({ ...ZONED, onNodes: [1, 1, 2] });
     const shop = await explanationOf({ ...ZONED, onNodes: [2, 2, 1], job: { Meta: {} } });
     expect(jobOverviewText([api, { ...shop, job: "shop" }], PLAIN)).toMatch(
-      /nothing to do\n.*not selected\n\none zone, no spread: api and shop\n {2}All .*policy render --spread`\.\n\n.*$/,
+      /nothing to do\n.*not selected\n\none zone, no spread: api and shop\n {2}All .*policy render POLICY --spread`\.\n\n.*$/,
     );
   });
 });
