@@ -17,6 +17,7 @@ import {
 } from "../../base/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
+import { groupBy } from "../../base/group-by.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 
 const ENTRY_PHASES = [
@@ -169,13 +170,26 @@ const dryRunFields = {
   waiting: arrayOrEmpty(text),
 };
 
+/** Allocations with the same reason are stored as one entry. A reader of release 0.14 sees only the first of them. */
+const sharedStayFields = {
+  allocationId: text,
+  others: optional(arrayOrEmpty(text)),
+  goal,
+  code: optional(text),
+  reason: string,
+  /** The end of the wait, if the reason names one. */
+  untilMs: optional(count),
+};
+
 /** Holds the state of the jobs that follow their ranks or are rebalanced. */
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
   /** A leader of release 0.14 drops this list, and keeps `attempts` and `rebalancing`, which have other shapes. */
   groupAttempts: optional(arrayOrEmpty(object(attemptFields))),
   /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
-  stays: arrayOrEmpty(object({ allocationId: text, goal, code: optional(text), reason: string })),
+  stays: mapped(arrayOrEmpty(object(sharedStayFields)), (shared) =>
+    shared.flatMap(({ others = [], ...stay }) => [stay, ...others.map((allocationId) => ({ ...stay, allocationId }))]),
+  ),
   /** A list of its own, so that dry runs cannot push the actions out. */
   dryRuns: optional(arrayOrEmpty(object(dryRunFields))),
 };
@@ -212,6 +226,8 @@ export interface Ledger {
 export const CALL_LOST_AFTER_MS = 60_000;
 /** The ledger keeps this many present refusals, and as many past ones. */
 const MAX_REFUSALS = 50;
+/** Consul allows 512 KiB for the whole ledger. */
+const MAX_STAYS_BYTES = 150_000;
 const LEDGER_VERSION = 1;
 
 const storedLedger = object({
@@ -299,6 +315,14 @@ export function encodeLedger({
     lastOptionalFailure,
     actions,
     refusals,
-    following,
+    following: following && { ...following, stays: sharedStays(following.stays) },
   });
+}
+
+/** Leaves out the last reasons if all of them would take too much space. */
+function sharedStays(stays: Following["stays"]): RecordOf<typeof sharedStayFields>[] {
+  let bytes = 0;
+  return groupBy(stays, ({ goal: name, reason }) => `${name} ${reason}`)
+    .map(([first, ...rest]) => (rest.length === 0 ? first : { ...first, others: rest.map((one) => one.allocationId) }))
+    .filter((entry) => (bytes += Buffer.byteLength(JSON.stringify(entry))) <= MAX_STAYS_BYTES);
 }

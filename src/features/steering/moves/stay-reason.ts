@@ -145,9 +145,14 @@ const REASONS = {
       untilMs === undefined
         ? `Rebalancing waits until the drain of ${node} has ended.`
         : `Rebalancing waits until ${formatUtcTime(untilMs, nowMs)} UTC, because ${node} has just been drained.`,
-    "faulty-node": ({ node }: { node: string }) =>
-      `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
-      "It continues when that node has recovered or is ineligible.",
+    "faulty-node": ({ node, runsGroup }: { node: string; runsGroup: boolean }) =>
+      runsGroup
+        ? `Rebalancing is on hold while the group runs on ${node}, which is faulty, refused or in maintenance.`
+        : `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
+          "It continues when that node has recovered or is ineligible.",
+    "unmeasured-node": ({ node }: { node: string }) =>
+      `Rebalancing is on hold, because the sidecar of ${node} does not show whether that node is healthy. ` +
+      "`hypercore cluster metrics` shows why.",
     "network-fault": () =>
       "Rebalancing is on hold during and shortly after a network fault that affects the job's clients. " +
       "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add --accept`.",

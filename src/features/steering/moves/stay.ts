@@ -1,5 +1,5 @@
 /** Declares an allocation's stay on its node. It does no I/O. */
-import { missingCapability } from "../../../agents/nomad/api.js";
+import { missingCapability, NomadError } from "../../../agents/nomad/api.js";
 import type { JobName } from "../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../base/group-by.js";
 import { errorMessage } from "../../../runtime/error-message.js";
@@ -7,8 +7,9 @@ import type { StayReason } from "./stay-reason.js";
 
 export interface Stay extends JobName {
   allocationId: string;
-  /** The name of the goal (planner/goals.ts). An evacuation lacks this field and the next two. */
+  /** The name of the goal (planner/goals.ts). An evacuation lacks this field and the next three. */
   goal?: string;
+  group?: string;
   policy?: string | undefined;
   isOnFaultyNode?: boolean;
   reason: StayReason;
@@ -16,6 +17,10 @@ export interface Stay extends JobName {
 
 export function failedCall({ namespace }: JobName, error: unknown): StayReason {
   return { code: "call-failed", namespace, error: errorMessage(error), permission: missingCapability(error) };
+}
+
+export function isTimeout(error: unknown): error is NomadError {
+  return error instanceof NomadError && error.code === "timeout";
 }
 
 export function countByReason(stays: readonly Stay[]): { reason: string; count: number }[] {

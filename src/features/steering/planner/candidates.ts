@@ -16,7 +16,7 @@ import {
 } from "./jobs/movable-groups.js";
 import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
 import { gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
-import { countOn, type Layout } from "./measures.js";
+import type { Layout } from "./measures.js";
 import { createRuleCheck, type JobLayout } from "./jobs/own-blocks.js";
 
 export interface ObservedJob extends JobLayout {
@@ -44,7 +44,8 @@ export interface Candidate extends RankedAllocation {
 
 /** Holds what an allocation is compared with. */
 interface Comparison extends ObservedJob {
-  layout: Layout;
+  /** Returns how many of the group's allocations a client runs. */
+  countOn: (client: RankedClient) => number;
   /** The clients that are neither bad nor unresponsive. */
   usable: readonly RankedClient[];
   scope: Reach;
@@ -74,6 +75,8 @@ function candidatesIn(
   const isWhole = used.length === live.filter((one) => one.group === groupName).length;
   const [followMode, rebalanceMode] = [followModeOf(group), isWhole ? rebalanceModeOf(group) : undefined];
   const measures = measuresOf(layout);
+  const byClient = groupByKey(used, ({ id }) => id);
+  const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
   return members.flatMap((ranked) => {
     const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
     return measures.flatMap((measure) => {
@@ -82,11 +85,11 @@ function candidatesIn(
       const mode = isRebalancing ? rebalanceMode : followMode;
       const scope = { ...scopeOf(policy), ...(isRebalancing && { crossesUnasked: true }) };
       const gaining = gains.get(measure) ?? [];
-      const choice = mode && choose(ranked, measure, gaining, { ...observed, layout, usable, scope });
+      const choice = mode && choose(ranked, measure, gaining, { ...observed, countOn, usable, scope });
       if (choice === undefined) return [];
       const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
       const candidate = { ...ranked, goal, isDryRun: mode === DRY_RUN, choice };
-      return { candidate, change, crowd: countOn(layout, ranked.client) };
+      return { candidate, change, crowd: countOn(ranked.client) };
     });
   });
 }
@@ -110,7 +113,7 @@ function choose(
   gaining: readonly RankedClient[],
   comparison: Comparison,
 ): Candidate["choice"] | undefined {
-  const { job, layout, usable, scope } = comparison;
+  const { job, countOn, usable, scope } = comparison;
   const allowed = alternatives(ranked, job, gaining, scope);
   if (allowed.length === 0) {
     const crossing = { ...ranked, group: { ...ranked.group, crossesDatacenters: true, keepsDatacenter: false } };
@@ -124,7 +127,7 @@ function choose(
   if (isSingle(ranked) && ranked.rank === RANK.runnerUp && betterClients(ranked, job, usable, scope).length > 1)
     return { stay: { code: "small-gain" } };
   const limit = siblingLimit(ranked, measure);
-  const free = allowed.filter((client) => countOn(layout, client) < limit).map(({ id }) => id);
+  const free = allowed.filter((client) => countOn(client) < limit).map(({ id }) => id);
   if (free.length === 0 && ranked.isOnFaultyNode)
     return { stay: { code: "no-allowed-node", rules: ["distinct_hosts"] } };
   if (free.length === 0) return { stay: measure.whenTaken ?? { code: "better-nodes-taken" } };

@@ -98,9 +98,15 @@ export class ClientHealth {
     return condition !== undefined && !isSound(condition);
   }
 
-  /** Returns true if a fault for which no single node is to blame has affected the client since this monotonic time. */
-  hasSharedFaultSince(clientId: string, monoMs: number): boolean {
-    return (this.#byId.get(clientId)?.sharedFaultAtMs ?? -Infinity) >= monoMs;
+  /** Returns true if a replacement would suffer on the client. A dead sidecar alone does not show that. */
+  isFaulty(clientId: string): boolean {
+    const { condition, isUnfit = false } = this.#byId.get(clientId)?.condition ?? {};
+    return condition === "bad" || isUnfit;
+  }
+
+  /** Returns the monotonic time at which a fault for which no single node is to blame last affected the client. */
+  sharedFaultAtMs(clientId: string): number {
+    return this.#byId.get(clientId)?.sharedFaultAtMs ?? -Infinity;
   }
 
   /** Returns the last drain of each client that has had one. */

@@ -1,7 +1,7 @@
 /** Says how long a move waits after its reason has appeared. It does no I/O. */
 import type { StayReason } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
-import type { ObservedJob } from "./candidates.js";
+import type { Candidate, ObservedJob } from "./candidates.js";
 import type { ClientHealth, Health } from "./client-health.js";
 import { isSingle, nameOf, type RankedAllocation } from "./jobs/movable-groups.js";
 import type { Since, Wait, Waits } from "./waits.js";
@@ -52,30 +52,35 @@ export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: 
 /** Returns a reason until the wait of the allocation's goal is over. `targets` has the IDs of the clients that it would move to. */
 export function reasonToWait(wait: Wait, targets: readonly string[], timing: Timing): StayReason | undefined {
   const { observed, waits, health, delays, monoMs } = timing;
-  const { goal, group, policy } = wait.candidate;
+  const { goal, policy } = wait.candidate;
   if (goal.wait === "allocation") {
     const forMs = waitMs(wait.candidate, observed.targetOf(policy), delays);
     return monoMs - wait.sinceMonoMs >= forMs ? undefined : { code: "waiting", untilMs: wait.sinceMs + forMs };
   }
-  // The group's waits share one start, so that a newer allocation on the most crowded client can go first.
-  const ofGroup = waits
-    .of(observed.job)
-    .filter(({ candidate: one }) => one.group === group && one.goal.wait === goal.wait);
-  const waited = provenAt({ ...ofGroup.reduce(earlier, wait), faults: 0 }, delays);
+  const waited = groupWaitEnd(waitsOfGroup(wait.candidate, waits.of(observed.job)), delays);
   const proofOf = (id: string) => ({ id, ...provenAt(health.healthOf(id, policy), delays) });
-  if (goal.wait === "one-target") {
-    const { sinceMonoMs, sinceMs: untilMs } = later(waited, targets.map(proofOf).reduce(earlier));
-    const firstHealthy = targets.map((id) => health.healthOf(id, policy)).reduce(earlier);
-    const isProlonged = untilMs > Math.max(waited.sinceMs, firstHealthy.sinceMs + delays.usualMs);
-    return sinceMonoMs <= monoMs ? undefined : { code: "waiting-to-spread", untilMs, isProlonged };
+  const {
+    sinceMonoMs,
+    sinceMs: untilMs,
+    id,
+  } = later<Since & { id?: string }>(waited, targets.map(proofOf).reduce(earlier));
+  if (sinceMonoMs <= monoMs) return undefined;
+  if (goal.wait === "most-targets") {
+    const client = observed.clients.find((one) => one.id === id);
+    return { code: "waiting-to-rebalance", untilMs, node: client && nameOf(client) };
   }
-  // Nomad prefers the emptiest zone, which is often the one that has just returned. It does not know which goal a stop serves,
-  // so it can choose the target of any of the group's allocations.
-  const likely = ofGroup.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : []));
-  const last = [...new Set(likely)].map(proofOf).reduce<Since & { id?: string }>(later, waited);
-  if (last.sinceMonoMs <= monoMs) return undefined;
-  const client = observed.clients.find(({ id }) => id === last.id);
-  return { code: "waiting-to-rebalance", untilMs: last.sinceMs, node: client && nameOf(client) };
+  const firstHealthy = targets.map((one) => health.healthOf(one, policy)).reduce(earlier);
+  const isProlonged = untilMs > Math.max(waited.sinceMs, firstHealthy.sinceMs + delays.usualMs);
+  return { code: "waiting-to-spread", untilMs, isProlonged };
+}
+
+export function waitsOfGroup({ group, goal }: Candidate, ofJob: readonly Wait[]): Wait[] {
+  return ofJob.filter(({ candidate }) => candidate.group === group && candidate.goal.wait === goal.wait);
+}
+
+/** A group's waits share one start, so that a newer allocation on the most crowded client can go first. */
+export function groupWaitEnd(ofGroup: readonly Since[], delays: MoveDelays): Since {
+  return provenAt({ ...ofGroup.reduce(earlier), faults: 0 }, delays);
 }
 
 const earlier = <T extends Since>(a: T, b: T) => (b.sinceMonoMs < a.sinceMonoMs ? b : a);

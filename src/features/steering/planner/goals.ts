@@ -14,8 +14,8 @@ export interface Goal {
   measure: (layout: Layout) => Measure | undefined;
   /** Any move but an urgent one is optional. Rebalancing also has a key of its own, and waits for a calm cluster. */
   urgency: "urgent" | "can-wait" | "rebalancing";
-  /** The delay runs for the allocation alone, or for its group and for one or all of its targets (delays.ts). */
-  wait: "allocation" | "one-target" | "all-targets";
+  /** The delay runs for the allocation alone, or for its group and one target (delays.ts), or most targets (rebalance/calm.ts). */
+  wait: "allocation" | "one-target" | "most-targets";
   tries: Tries;
   /** The side that a replacement must reach. */
   side?: Side;
@@ -89,7 +89,7 @@ export const GOALS: readonly Goal[] = [
     name: "spread", // The group is spread out as its own spread blocks ask.
     measure: measures.ownSpreads,
     urgency: "rebalancing",
-    wait: "all-targets",
+    wait: "most-targets",
     tries: EVENING_OUT,
     noRoom: "no-room-to-rebalance",
     why: () => "Its group was not spread out as the job's spread blocks ask.",
@@ -99,7 +99,7 @@ export const GOALS: readonly Goal[] = [
     name: "crowding", // No client runs half of the group while an equally good one runs none.
     measure: measures.crowding,
     urgency: "rebalancing",
-    wait: "all-targets",
+    wait: "most-targets",
     tries: EVENING_OUT,
     noRoom: "no-room-to-rebalance",
     why: () => "Its client ran at least half of the group, while an equally good one ran none.",

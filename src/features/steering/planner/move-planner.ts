@@ -3,10 +3,9 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { ClientStanding, MoveSearch, MoveStep } from "../moves/move-step.js";
-import { failedCall, type Stay } from "../moves/stay.js";
-import { isWellPlaced, type StayReason, stayText, type Verdict } from "../moves/stay-reason.js";
+import { failedCall, isTimeout, type Stay } from "../moves/stay.js";
+import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { ProposedStop } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
@@ -19,7 +18,8 @@ import { hasGained, reviewAttempt, withAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
 import { reviewRecord, withRecord } from "./dry-run.js";
-import { isOptional, isRebalancing } from "./goals.js";
+import { isOptional } from "./goals.js";
+import { inOrderOfWorth, storedStay } from "./jobs/stored-stays.js";
 import { JobClients } from "./jobs/job-clients.js";
 import {
   isSingle,
@@ -32,6 +32,7 @@ import {
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
+import { RestingJobs } from "./rebalance/resting-jobs.js";
 import { Room } from "./room.js";
 import { hasTurn, judgeMove, type PastMoves, type Proposal, withoutFailedOptional } from "./stay-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
@@ -72,7 +73,7 @@ type JobCheck = Pick<Proposal, "observed" | "guard" | "plans">;
 
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
-const MAX_STAYS = 200;
+const MAX_STAYS = 2_000;
 
 export class MovePlanner implements MoveSearch, MoveJudge {
   readonly limit = new MoveLimit();
@@ -80,6 +81,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   readonly #waits: Waits;
   readonly #health: ClientHealth;
   readonly #rebalancer: Rebalancer;
+  readonly #resting: RestingJobs;
   readonly #room: Room;
   readonly #jobClients = new JobClients();
   readonly #jobs: MovableJobs;
@@ -95,6 +97,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#waits = new Waits({ targetOf: (policy) => this.#targetOf(policy), clock: deps.clock });
     this.#health = new ClientHealth(deps.clock);
     this.#rebalancer = new Rebalancer(deps, this.#health, this.#waits);
+    this.#resting = new RestingJobs(deps.clock);
     this.#room = new Room(deps);
   }
 
@@ -156,6 +159,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#cluster = { clients, avoided };
     this.#waits.retain(jobs);
     this.#health.observe(clients, conditions.nodes.values());
+    this.#resting.observe(
+      clients.flatMap(({ id, isSchedulable }) => (isSchedulable && this.#rebalancer.mayBeTarget(id) ? id : [])),
+    );
     const { replacing = [] } = moves;
     this.limit.update(this.#jobs.movingCount, withoutFailedOptional(replacing), this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
@@ -171,13 +177,23 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       dryRuns: (stored?.dryRuns ?? []).map((one) => (isListed(one) ? one : { ...one, waiting: [] })),
       signal,
     };
-    const step = await this.#turns.find(jobs, (name) => this.#nextMoveInJob(name, search), {
+    const check = (name: JobName) =>
+      this.#nextMoveInJob(name, search).catch((error: unknown) => {
+        if (isTimeout(error)) this.#noteFailure(name, failedCall(name, error));
+        throw error;
+      });
+    const found = this.#turns.find(jobs, check, {
       hasTurn: (name) =>
         mayCheck(name) &&
+        !this.#resting.has(this.#jobs.cached(name)) &&
         (ranked !== undefined || this.#jobs.rebalanced.has(jobKey(name))) &&
         hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
+    // A timeout ends the search, because the next job could take as long. The round still writes what it has learnt.
+    const step = await found.catch((error: unknown) =>
+      isTimeout(error) ? void round.failLater(error) : Promise.reject(error),
+    );
     // All moves have ended. Their success does not predict that of the next failover's moves, so the limit starts again.
     if (step === undefined && replacing.length === 0) this.limit.reset();
     const following = this.#followingAfter(search);
@@ -187,21 +203,10 @@ export class MovePlanner implements MoveSearch, MoveJudge {
 
   #followingAfter({ attempts, dryRuns }: Search): Following {
     const nowMs = this.deps.clock.nowMs();
-    // Well-placed allocations stay for ever, so they go last, and cannot push other reasons out of the limited list.
-    const weightOf = ({ goal, reason }: Stay) => (isWellPlaced(reason) ? 2 : Number(isRebalancing(goal)));
-    const stays = this.stays()
-      .sort((a, b) => weightOf(a) - weightOf(b))
-      .concat(this.#staysOf({ isDryRun: true }))
-      .slice(0, MAX_STAYS)
-      .map(({ allocationId, goal, reason }) => ({
-        allocationId,
-        ...omitUndefined({ goal }),
-        code: reason.code,
-        reason: stayText(reason, nowMs),
-      }));
+    const stays = [false, true].flatMap((isDryRun) => inOrderOfWorth(this.#staysOf({ isDryRun })));
     return {
       groupAttempts: attempts.toSorted((a, b) => a.misses - b.misses).slice(-MAX_ATTEMPTS),
-      stays,
+      stays: stays.slice(0, MAX_STAYS).map((stay) => storedStay(stay, nowMs)),
       ...(dryRuns.length > 0 && { dryRuns: [...dryRuns] }),
     };
   }
@@ -231,6 +236,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     });
     const candidates = await this.#rebalancer.narrow(candidatesOf(observed, usable), observed);
     const waits = this.#waits.update(name, candidates, undecided);
+    if (this.#waits.of(name).length === 0) this.#resting.begin(observed.job, this.#jobs.names.length);
     const waiting = this.#waits.of(name).flatMap(({ candidate }) => (candidate.isDryRun ? candidate : []));
     search.dryRuns = search.dryRuns.map((one) =>
       jobKey(one) === jobKey(name) ? reviewRecord(one, observed, waiting) : one,

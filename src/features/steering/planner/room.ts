@@ -6,6 +6,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { jobKey } from "../../../agents/nomad/job-name.js";
+import { failedCall, isTimeout } from "../moves/stay.js";
 import type { StayReason } from "../moves/stay-reason.js";
 import { NOMAD_SAMPLE_SIZE } from "../ranks/bands.js";
 import type { RankedClient } from "../ranks/rank.js";
@@ -29,6 +30,8 @@ export interface RoomQuestion {
 const MIN_HIT_PROBABILITY = 0.8;
 /** A plan for more allocations than the sample has nodes is costly for Nomad's leader, so it is repeated only after this time. */
 const SAMPLING_TTL_MS = 900_000;
+/** An optional move plans again only after this time, unless it has a new target. An urgent one plans in each check. */
+const SHORTAGE_TTL_MS = 300_000;
 
 /** Returns how many of the `reachable` nodes must be better and have room. */
 export function betterNodesNeeded(reachable: number): number {
@@ -36,13 +39,45 @@ export function betterNodesNeeded(reachable: number): number {
   return Math.ceil(Math.log(1 - MIN_HIT_PROBABILITY) / Math.log(1 - NOMAD_SAMPLE_SIZE / reachable));
 }
 
+/** Nomad had no room for a group on these clients, or did not respond in time. */
+interface Shortage {
+  clientIds: ReadonlySet<string>;
+  reason: StayReason;
+  atMonoMs: number;
+}
+
 export class Room {
   readonly #samplingByGroup = new Map<string, { isSampled: boolean; atMonoMs: number }>();
+  /** By the group's object, which a change of the job replaces. */
+  readonly #shortages = new WeakMap<Candidate["group"], Shortage[]>();
 
   constructor(private readonly deps: RoomDeps) {}
 
   /** Returns why the allocation should stay, or undefined if there is enough room. Rejects with NomadError. */
   async reasonToStay(question: RoomQuestion, signal: AbortSignal): Promise<StayReason | undefined> {
+    const { clock } = this.deps;
+    const { job, candidate, targets } = question;
+    if (candidate.goal.urgency === "urgent") return this.#plan(question, signal);
+    const recent = (this.#shortages.get(candidate.group) ?? []).filter(
+      ({ atMonoMs }) => clock.monoMs() - atMonoMs < SHORTAGE_TTL_MS,
+    );
+    const known = recent.find(({ clientIds }) => targets.every(({ id }) => clientIds.has(id)))?.reason;
+    if (known !== undefined) return "obstacles" in known ? noRoom(question, known.obstacles) : known;
+    const remember = (reason: StayReason) => {
+      const clientIds = new Set(targets.map(({ id }) => id));
+      this.#shortages.set(candidate.group, [...recent, { clientIds, reason, atMonoMs: clock.monoMs() }]);
+      return reason;
+    };
+    try {
+      const reason = await this.#plan(question, signal);
+      return reason && remember(reason);
+    } catch (error) {
+      if (isTimeout(error)) remember(failedCall(job, error));
+      throw error;
+    }
+  }
+
+  async #plan(question: RoomQuestion, signal: AbortSignal): Promise<StayReason | undefined> {
     const { job, candidate, targets, reachable } = question;
     const plan = (count: number) =>
       this.deps.nomad.planAllocations(
@@ -51,13 +86,7 @@ export class Room {
         { signal },
       );
     const obstacles = await plan(1);
-    if (obstacles.length > 0)
-      return {
-        code: candidate.goal.noRoom,
-        nodes: targets.map(nameOf).sort(),
-        needs: candidate.group.needs,
-        obstacles,
-      };
+    if (obstacles.length > 0) return noRoom(question, obstacles);
     const needed = candidate.isOnFaultyNode ? 1 : betterNodesNeeded(reachable);
     const hasEnough = needed === 1 || (needed <= targets.length && (await plan(needed)).length === 0);
     if (hasEnough || !(await this.#isSampled(question, signal))) return undefined;
@@ -77,4 +106,8 @@ export class Room {
     this.#samplingByGroup.set(key, { isSampled: obstacles.length === 0, atMonoMs: clock.monoMs() });
     return obstacles.length === 0;
   }
+}
+
+function noRoom({ candidate: { goal, group }, targets }: RoomQuestion, obstacles: readonly string[]): StayReason {
+  return { code: goal.noRoom, nodes: targets.map(nameOf).sort(), needs: group.needs, obstacles };
 }

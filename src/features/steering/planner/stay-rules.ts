@@ -178,13 +178,13 @@ function reasonToAwaitReplacements({ candidate, moves, limit, observed }: Propos
   return pauseAfter(lastFailure, observed.nowMs) ?? (optionalPause && { ...optionalPause, isOptional: true });
 }
 
-/** A move that has waited for only one of its targets needs room on one that has proven itself. */
+/** A move that has waited for only some of its targets needs room on one that has proven itself. */
 async function reasonForNoRoom(move: Proposal): Promise<StayReason | undefined> {
   const { wait, candidate, targets, observed, health, delays, monoMs, room, plans, signal } = move;
   const { allocation, goal, policy } = candidate;
   const { job, clients, scopeOf } = observed;
   const isProven = (id: string) => provenAt(health.healthOf(id, policy), delays).sinceMonoMs <= monoMs;
-  const proven = new Set(targets.filter((id) => goal.wait !== "one-target" || isProven(id)));
+  const proven = new Set(targets.filter((id) => goal.wait === "allocation" || isProven(id)));
   const key = JSON.stringify([allocation.group, goal.name, ...proven]);
   if (!plans.has(key)) {
     const reachable = countReachable(candidate, job, clients, scopeOf(policy));

@@ -77,6 +77,7 @@ export class Waits {
       jobId: name.jobId,
       allocationId: candidate.allocation.id,
       goal: candidate.goal.name,
+      group: candidate.allocation.group,
       policy: candidate.policy,
       isOnFaultyNode: candidate.isOnFaultyNode,
       reason: state.name === "counting" ? reason : { code: state.name },

@@ -19,6 +19,8 @@ export interface NodeCondition {
   finding?: string;
   /** An `unclear` node might still be bad if it is not measured, is in maintenance, or has a fault marked as known. */
   isUnjudged?: boolean;
+  /** True if the node is not `bad`, but is down in Consul, in maintenance, or has a fault that is marked as known. */
+  isUnfit?: boolean;
   /** True if the node's links have a bad fault for which no single node is to blame. That leaves its condition as it is. */
   sharesFault?: boolean;
 }
@@ -77,7 +79,9 @@ export function classifyNodes(
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
     const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
-    if (!isTrusted(trust) || !isRunning || state === undefined) return { condition: "unresponsive", clientId };
+    const unfit = (alive === false || fault?.isMaintenance === true || known.includes(name)) && { isUnfit: true };
+    if (!isTrusted(trust) || !isRunning || state === undefined)
+      return { condition: "unresponsive", clientId, ...unfit };
     // The findings are sorted worst first.
     const finding = nodeFindings.find(({ nodes: [node] }) => node === name);
     // A wrong clock harms the measurements, and not the network on which work depends.
@@ -85,7 +89,13 @@ export function classifyNodes(
       return { condition: "bad", clientId, finding: findingText(finding) };
     const isUnjudged = unjudged.has(name) || fault?.isMaintenance === true;
     const sharesFault = hasClusterFault || endsOfFaults.has(name);
-    return { condition: finding !== undefined || isUnjudged ? "unclear" : "good", clientId, isUnjudged, sharesFault };
+    return {
+      condition: finding !== undefined || isUnjudged ? "unclear" : "good",
+      clientId,
+      isUnjudged,
+      sharesFault,
+      ...unfit,
+    };
   };
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
 }

@@ -59,6 +59,11 @@ export class MovableJobs {
     return isCurrent ? known : this.#read(name, signal);
   }
 
+  /** Returns undefined if the job has not been read since its last change. */
+  cached(name: JobName): MovableJob | undefined {
+    return this.#jobs.get(jobKey(name));
+  }
+
   /** Reads the job afresh, which must precede a stop. */
   async hasChanged(job: MovableJob, signal: AbortSignal): Promise<boolean> {
     return (await this.#read(job, signal)).modifyIndex !== job.modifyIndex;

@@ -1,4 +1,5 @@
 /** Says whether the cluster is calm enough to rebalance a group. No uneven group is worth a risk. It does no I/O. */
+import { groupBy } from "../../../../base/group-by.js";
 import { classOf, type StayReason } from "../../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../../ranks/rank.js";
 import type { Candidate, ObservedJob } from "../candidates.js";
@@ -6,16 +7,26 @@ import type { ClientHealth } from "../client-health.js";
 import { nameOf, rankOf } from "../jobs/movable-groups.js";
 import { clientsOfJob } from "../reach.js";
 import { isGuarded } from "../jobs/rendered-blocks.js";
-import type { MoveDelays } from "../delays.js";
+import { groupWaitEnd, type MoveDelays, provenAt } from "../delays.js";
 import type { Wait } from "../waits.js";
 
 export interface Surroundings {
   observed: ObservedJob;
   /** The IDs of the clients that the group's constraints rule out. */
   excluded: ReadonlySet<string>;
+  /** The waits of the group's allocations to be rebalanced. */
+  waits: readonly Wait[];
   health: ClientHealth;
   delays: MoveDelays;
   monoMs: number;
+}
+
+/** Something that makes a client a poor destination, or shows that the cluster is changing. */
+interface Disturbance {
+  client: RankedClient;
+  /** The monotonic time at which it stops counting. */
+  endMs: number;
+  reason: StayReason;
 }
 
 /** With these reasons, an allocation lacks only its turn. */
@@ -31,10 +42,13 @@ export function reasonToGiveWay({ group, isDryRun }: Candidate, allWaits: readon
   return allWaits.some(goesFirst) ? { code: "other-moves-first" } : undefined;
 }
 
-/** Returns a reason if the group's ranks are in doubt, or a client that it may use is being drained or is faulty. */
+/**
+ * Returns a reason if the group's ranks are in doubt, or if Nomad could choose a faulty client. Any other disturbance counts
+ * only if it touches a client that runs the group, or a tenth of those that it may use. A large cluster always has one.
+ */
 export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): StayReason | undefined {
   const { allocation, group, policy } = candidate;
-  const { observed, excluded, health, delays, monoMs } = around;
+  const { observed, excluded, health, monoMs } = around;
   if (observed.targetOf(policy) === undefined) return { code: "ranks-unknown" };
   const usedIds = new Set(observed.live.filter((one) => one.group === allocation.group).map((one) => one.clientId));
   if (observed.clients.some((client) => usedIds.has(client.id) && rankOf(client, policy) === undefined))
@@ -43,21 +57,67 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   const usable = (all: readonly RankedClient[]) =>
     clientsOfJob(candidate, observed.job, all).filter(({ id }) => !excluded.has(id));
   const clients = usable(observed.clients);
-  const draining = clients.find(({ isDraining }) => isDraining);
-  if (draining !== undefined) return { code: "draining", node: nameOf(draining) };
-  const drains = health
-    .drains()
-    .filter(({ client, seen }) => monoMs - seen.sinceMonoMs < delays.usualMs && usable([client]).length > 0);
-  const [drain] = drains.sort((a, b) => b.seen.sinceMonoMs - a.seen.sinceMonoMs);
-  if (drain !== undefined)
-    return { code: "draining", node: nameOf(drain.client), untilMs: drain.seen.sinceMs + delays.usualMs };
-
   // The guard knows only the rank that Nomad shows, and a spread of the job's own outweighs it.
   const isPoor = ({ ranks }: Pick<RankedClient, "ranks">) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor;
-  const isRisk = (client: RankedClient) =>
-    (health.isSuspect(client.id) || isPoor(client)) && !(isGuarded(group) && isPoor(client.held ?? client));
-  const faulty = clients.find((client) => client.isSchedulable && isRisk(client));
-  if (faulty !== undefined) return { code: "faulty-node", node: nameOf(faulty) };
-  const isAffected = ({ id }: RankedClient) => health.hasSharedFaultSince(id, monoMs - delays.usualMs);
-  return clients.some(isAffected) ? { code: "network-fault" } : undefined;
+  const choosable = clients.filter((one) => one.isSchedulable && !(isGuarded(group) && isPoor(one.held ?? one)));
+  const used = clients.filter(({ id }) => usedIds.has(id));
+  const faulty =
+    used.find(({ id }) => health.isFaulty(id)) ?? choosable.find((one) => health.isFaulty(one.id) || isPoor(one));
+  if (faulty !== undefined) return { code: "faulty-node", node: nameOf(faulty), runsGroup: usedIds.has(faulty.id) };
+
+  const disturbances = [
+    ...drainsOf(clients, around).filter(({ client }) => usable([client]).length > 0),
+    ...[...choosable, ...used].filter(({ id }) => health.isSuspect(id)).map(unjudged),
+    ...clients.map((client) => sharedFaultOf(client, around)),
+    ...unprovenOf(clients, policy, around),
+  ];
+  const lasting = disturbances
+    .filter(({ endMs }) => endMs > monoMs)
+    .sort((a, b) => Number(a.endMs < b.endMs) - Number(a.endMs > b.endMs));
+  const lastOfEach = groupBy(lasting, ({ client }) => client.id).map(([last]) => last);
+  // The reason is the disturbance with whose end the group may move.
+  const tenth = Math.ceil(clients.length / 10);
+  return lastOfEach.find(({ client }, index) => usedIds.has(client.id) || index + 1 >= tenth)?.reason;
+}
+
+/** Includes the clients that were purged after their drain. */
+function drainsOf(clients: readonly RankedClient[], { health, delays }: Surroundings): Disturbance[] {
+  const draining = clients.filter(({ isDraining }) => isDraining);
+  return [
+    ...draining.map((client): Disturbance => ({
+      client,
+      endMs: Infinity,
+      reason: { code: "draining", node: nameOf(client) },
+    })),
+    ...health.drains().map(({ client, seen }): Disturbance => ({
+      client,
+      endMs: seen.sinceMonoMs + delays.usualMs,
+      reason: { code: "draining", node: nameOf(client), untilMs: seen.sinceMs + delays.usualMs },
+    })),
+  ];
+}
+
+function unjudged(client: RankedClient): Disturbance {
+  return { client, endMs: Infinity, reason: { code: "unmeasured-node", node: nameOf(client) } };
+}
+
+function sharedFaultOf(client: RankedClient, { health, delays }: Surroundings): Disturbance {
+  return { client, endMs: health.sharedFaultAtMs(client.id) + delays.usualMs, reason: { code: "network-fault" } };
+}
+
+/**
+ * One proven target is not enough, because Nomad prefers the emptiest zone, which is often the one that has just returned.
+ * Nomad does not know which goal a stop serves, so it can choose the target of any of the group's allocations.
+ */
+function unprovenOf(clients: readonly RankedClient[], policy: string, around: Surroundings): Disturbance[] {
+  const { waits, health, delays } = around;
+  const targets = new Set(
+    waits.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : [])),
+  );
+  const waitEndMs = groupWaitEnd(waits, delays).sinceMonoMs;
+  return clients.flatMap((client) => {
+    const { sinceMonoMs: endMs, sinceMs: untilMs } = provenAt(health.healthOf(client.id, policy), delays);
+    if (!targets.has(client.id) || endMs <= waitEndMs) return [];
+    return { client, endMs, reason: { code: "waiting-to-rebalance", untilMs, node: nameOf(client) } };
+  });
 }

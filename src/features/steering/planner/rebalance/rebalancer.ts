@@ -4,7 +4,7 @@ import type { StayReason } from "../../moves/stay-reason.js";
 import type { RankedClient } from "../../ranks/rank.js";
 import type { Candidate, ObservedJob } from "../candidates.js";
 import type { ClientHealth } from "../client-health.js";
-import type { MoveDelays } from "../delays.js";
+import { type MoveDelays, waitsOfGroup } from "../delays.js";
 import type { Waits } from "../waits.js";
 import { reasonToAwaitCalm, reasonToGiveWay, type Surroundings } from "./calm.js";
 import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js";
@@ -21,6 +21,8 @@ const CLIENTS_TTL_MS = 10_000;
 
 export class Rebalancer {
   readonly #excluded: ExcludedClients;
+  /** In one check of a job, all allocations of a group share the reason to wait. */
+  readonly #reasons = new WeakMap<ObservedJob, Map<string, StayReason | undefined>>();
   #unranked: { clients: readonly RankedClient[]; atMonoMs: number } | undefined;
 
   constructor(
@@ -44,21 +46,34 @@ export class Rebalancer {
   /** Keeps the targets that the group may use and whose nodes are known to be sound. Without one, a group is even enough. */
   async narrow(candidates: readonly Candidate[], { job }: ObservedJob): Promise<Candidate[]> {
     const narrowed = [];
+    const excludedByGroup = new Map<string, ReadonlySet<string>>();
     for (const candidate of candidates) {
       if (candidate.goal.urgency !== "rebalancing") narrowed.push(candidate);
       else if (candidate.choice.stay === undefined) {
-        const excluded = await this.#excluded.of(job, candidate.allocation.group);
-        const targets = candidate.choice.targets.filter((id) => !excluded.has(id) && this.health.isSound(id));
+        const { group } = candidate.allocation;
+        const excluded = excludedByGroup.get(group) ?? (await this.#excluded.of(job, group));
+        excludedByGroup.set(group, excluded);
+        const targets = candidate.choice.targets.filter((id) => !excluded.has(id) && this.mayBeTarget(id));
         if (targets.length > 0) narrowed.push({ ...candidate, choice: { targets } });
       }
     }
     return narrowed;
   }
 
+  mayBeTarget(clientId: string): boolean {
+    return this.health.isSound(clientId);
+  }
+
   async reasonToWait(candidate: Candidate, observed: ObservedJob): Promise<StayReason | undefined> {
     if (candidate.goal.urgency !== "rebalancing") return undefined;
-    const around = await this.#surroundings(candidate, observed);
-    return reasonToGiveWay(candidate, this.waits.all()) ?? reasonToAwaitCalm(candidate, around);
+    const known = this.#reasons.get(observed) ?? new Map<string, StayReason | undefined>();
+    const { group } = candidate.allocation;
+    if (!known.has(group)) {
+      const around = await this.#surroundings(candidate, observed);
+      known.set(group, reasonToGiveWay(candidate, this.waits.all()) ?? reasonToAwaitCalm(candidate, around));
+      this.#reasons.set(observed, known);
+    }
+    return known.get(group);
   }
 
   /** Reads the clients once more just before a stop, because a drain can have begun since the last round. */
@@ -66,12 +81,15 @@ export class Rebalancer {
     if (candidate.goal.urgency !== "rebalancing") return undefined;
     const draining = (await this.deps.readClients(datacenter, signal)).filter(({ isDraining }) => isDraining);
     const clients = observed.clients.map((one) => ({ ...one, isDraining: draining.some(({ id }) => id === one.id) }));
-    return reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...observed, clients }));
+    const reason = reasonToAwaitCalm(candidate, await this.#surroundings(candidate, { ...observed, clients }));
+    this.#reasons.get(observed)?.set(candidate.allocation.group, reason);
+    return reason;
   }
 
-  async #surroundings({ allocation }: Candidate, observed: ObservedJob): Promise<Surroundings> {
+  async #surroundings(candidate: Candidate, observed: ObservedJob): Promise<Surroundings> {
     const { delays, clock } = this.deps;
-    const excluded = await this.#excluded.of(observed.job, allocation.group);
-    return { observed, excluded, health: this.health, delays, monoMs: clock.monoMs() };
+    const excluded = await this.#excluded.of(observed.job, candidate.allocation.group);
+    const waits = waitsOfGroup(candidate, this.waits.of(observed.job));
+    return { observed, excluded, waits, health: this.health, delays, monoMs: clock.monoMs() };
   }
 }

@@ -216,7 +216,7 @@ describe("rebalancing", () => {
 
   test("records one move in a dry run, and makes none", async () => {
     const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, rebalance: "dry-run" });
-    expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual(["112344", ["dry-run", "dry-run-queued"]]);
+    expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual(["112344", ["dry-run"]]);
     expect((await model.ledger()).following?.dryRuns).toHaveLength(1);
   });
 });

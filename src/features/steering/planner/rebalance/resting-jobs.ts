@@ -1,0 +1,35 @@
+/**
+ * Lets the leader check even jobs less often, because each check lists the job's allocations. A rest ends early if the job
+ * changes, or if a client becomes a possible target, as after an outage or a drain. It does no I/O.
+ */
+import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import type { Clock } from "../../../../runtime/clock.js";
+import { followModeOf } from "../jobs/movable-groups.js";
+
+/** Up to 200 jobs then cost 40 lists a minute. With 20 jobs or fewer, a rest is over before the next check is due. */
+const REST_PER_JOB_MS = 1_500;
+const MAX_REST_MS = 300_000;
+
+export class RestingJobs {
+  /** The monotonic time at which each rest ends. A job that has changed is another object. */
+  #endsAtMs = new WeakMap<MovableJob, number>();
+  #targets: ReadonlySet<string> = new Set();
+
+  constructor(private readonly clock: Pick<Clock, "monoMs">) {}
+
+  /** Takes the IDs of the clients to which a group could move now. */
+  observe(targets: readonly string[]): void {
+    if (targets.some((id) => !this.#targets.has(id))) this.#endsAtMs = new WeakMap();
+    this.#targets = new Set(targets);
+  }
+
+  /** A job that follows the ranks never rests, because its moves can be urgent. */
+  begin(job: MovableJob, allJobs: number): void {
+    if ([...job.groups.values()].some(followModeOf)) return;
+    this.#endsAtMs.set(job, this.clock.monoMs() + Math.min(allJobs * REST_PER_JOB_MS, MAX_REST_MS));
+  }
+
+  has(job: MovableJob | undefined): boolean {
+    return job !== undefined && this.clock.monoMs() < (this.#endsAtMs.get(job) ?? -Infinity);
+  }
+}
