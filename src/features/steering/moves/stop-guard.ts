@@ -10,7 +10,6 @@ import type { HealthOf, Rotation } from "../health/health.js";
 import type { HealthReader } from "../health/health-reader.js";
 import type { Served } from "../ledger.js";
 import { type ProposedStop, reasonToStay } from "./allocation-rules.js";
-import type { DependentJobs } from "./dependent-jobs.js";
 import { CALLER_NOTICE_MS, waitAfterMarkMs } from "./marks/mark-rules.js";
 import { stalledUpdate } from "./stalled-update.js";
 import type { StayReason, Verdict } from "./stay-reason.js";
@@ -18,7 +17,8 @@ import type { StayReason, Verdict } from "./stay-reason.js";
 export interface StopGuardDeps {
   nomad: Pick<NomadSteering, "allocations" | "deployingGroups">;
   health: HealthReader;
-  dependents: Pick<DependentJobs, "obstacles">;
+  /** Implemented by dependent-jobs.ts. */
+  dependents: { obstacles(job: MovableJob, group: string, signal: AbortSignal): Promise<StayReason[]> };
   clock: Pick<Clock, "monoMs">;
 }
 
