@@ -14,8 +14,9 @@ import { isRebalancing } from "../goals.js";
 export function inOrderOfWorth(stays: readonly Stay[]): Stay[] {
   const waiting = stays.filter(({ reason }) => !isWellPlaced(reason));
   const groups = groupBy(waiting, (stay) => JSON.stringify([jobKey(stay), stay.group, isRebalancing(stay.goal)]));
-  // A reader finds the group by a live allocation, and one that is being moved ends soon.
-  const firsts = new Set(groups.map((same) => same.find(({ reason }) => reason.code !== "moving") ?? same[0]));
+  // A reader finds a rebalanced group by its one entry, and an allocation that is being moved ends soon.
+  const standsForGroup = ({ goal, reason }: Stay) => !isRebalancing(goal) || reason.code !== "moving";
+  const firsts = new Set(groups.map((same) => same.find(standsForGroup) ?? same[0]));
   const others = waiting.filter((stay) => !firsts.has(stay) && !isRebalancing(stay.goal));
   const rebalancingLast = (a: Stay, b: Stay) => Number(isRebalancing(a.goal)) - Number(isRebalancing(b.goal));
   return [...[...firsts].sort(rebalancingLast), ...others, ...stays.filter(({ reason }) => isWellPlaced(reason))];
