@@ -117,9 +117,16 @@ export function createSteering(core: Core, placement: Placement, availability: R
     stillLeads,
     conditions: async () => {
       const views = await nodes();
+      // Without the answer, a node that has no sidecar only does not count as alive.
+      const needsLiveness = views.some(({ trust }) => trust === "no-sidecar");
+      const failed = needsLiveness ? await consul.failedNodes().catch(() => undefined) : undefined;
       const nowMs = clock.nowMs();
       const links = view.cache.links(views, nowMs);
-      return classifyNodes(views, healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }));
+      return classifyNodes(
+        views,
+        healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }),
+        failed?.value,
+      );
     },
   });
   const loops: Loops = {

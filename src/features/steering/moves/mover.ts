@@ -7,6 +7,7 @@ import type { Logger } from "pino";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { PauseReader } from "../../placement/leader/pause.js";
 import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
+import { avoidedClients } from "../round/node-conditions.js";
 import type { Round } from "../round/round.js";
 import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import type { Marker, MarkRequest } from "./marks/marker.js";
@@ -89,11 +90,7 @@ export class Mover {
     if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
     const { state, nodes } = conditions;
     if (state !== "fresh") return {};
-    const avoided = new Set(
-      [...nodes.values()].flatMap(({ condition, clientId }) =>
-        condition === "bad" || condition === "unresponsive" ? (clientId ?? []) : [],
-      ),
-    );
+    const avoided = avoidedClients(nodes.values());
     const due = marker.dueMove();
     const marked = due === undefined ? marker.moves : [];
     if (due?.kind !== "rank") {

@@ -150,6 +150,9 @@ const REASONS = {
         ? `Rebalancing is on hold while the group runs on ${node}, which is faulty, refused or in maintenance.`
         : `Rebalancing is on hold, because Nomad could choose ${node}, which is faulty, refused or in maintenance. ` +
           "It continues when that node has recovered or is ineligible.",
+    "busy-node": ({ node }: { node: string }) =>
+      `The move is on hold, because the sidecar of ${node} is too busy to measure, and would not notice a fault there. ` +
+      "Look for a process that starves it of CPU time.",
     "unmeasured-node": ({ node }: { node: string }) =>
       `Rebalancing is on hold, because the sidecar of ${node} does not show whether that node is healthy. ` +
       "`hypercore cluster metrics` shows why.",
@@ -250,7 +253,7 @@ function noRoomText(reason: { nodes: readonly string[]; needs: MovableGroup["nee
   ];
   return (
     `The allocation does not fit on ${someNames(reason.nodes)}: ${reason.obstacles.join(", ")}. ` +
-    `It needs ${listText([...cpu, `${memoryMb} MB of memory`])}.`
+    `It needs ${listText([...cpu, `${memoryMb} MB of memory`])}. See docs/how-to/troubleshoot.md#make-room.`
   );
 }
 

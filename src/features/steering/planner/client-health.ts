@@ -53,15 +53,17 @@ export class ClientHealth {
 
   constructor(private readonly clock: Pick<Clock, "nowMs" | "monoMs">) {}
 
-  observe(clients: readonly RankedClient[], conditions: Iterable<NodeCondition>): void {
+  observe(clients: readonly RankedClient[], conditions: ReadonlyMap<string, NodeCondition>): void {
     const now = this.#now();
     const hasGap = now.sinceMonoMs - this.#observedAtMs > MAX_GAP_MS;
     this.#observedAtMs = now.sinceMonoMs;
-    const conditionsById = new Map([...conditions].map((one) => [one.clientId, one]));
+    const conditionsById = new Map([...conditions.values()].map((one) => [one.clientId, one]));
     const policies = new Set([NO_POLICY, ...clients.flatMap(({ ranks }) => [...ranks.keys()])]);
     const observe = (client: RankedClient): Observed => {
       const last = this.#byId.get(client.id);
-      const condition = conditionsById.get(client.id);
+      // A node without a readable record cannot name its client.
+      const byName = conditions.get(client.node ?? "");
+      const condition = conditionsById.get(client.id) ?? (byName?.condition === "unresponsive" ? byName : undefined);
       // A drain can begin and end between two observations.
       const isDrained =
         client.isDraining === true || (last !== undefined && last.client.lastDrain !== client.lastDrain);
@@ -87,15 +89,20 @@ export class ClientHealth {
     return { ...(since ?? this.#now()), faults: faultsAtMonoMs.length };
   }
 
-  /** Returns true if the client's sidecar shows that its node can take work. */
+  /** Returns true if the client's node can take work, or has no sidecar that could say otherwise. */
   isSound(clientId: string): boolean {
     return isSound(this.#byId.get(clientId)?.condition);
   }
 
-  /** Returns true if the client's node is or might be faulty. Nothing is known against a client without a sidecar. */
+  /** Returns true if the client's node is or might be faulty. */
   isSuspect(clientId: string): boolean {
     const condition = this.#byId.get(clientId)?.condition;
     return condition !== undefined && !isSound(condition);
+  }
+
+  /** Such a client does not prove itself, because its sidecar would miss a fault. */
+  isTooBusy(clientId: string): boolean {
+    return this.#byId.get(clientId)?.condition?.isTooBusy === true;
   }
 
   /** Returns true if a replacement would suffer on the client. A dead sidecar alone does not show that. */
@@ -123,6 +130,7 @@ export class ClientHealth {
 }
 
 function isSound(node: NodeCondition | undefined): boolean {
+  if (node?.isAliveWithoutSidecar === true) return true;
   return node?.condition === "good" || (node?.condition === "unclear" && node.isUnjudged !== true);
 }
 
@@ -130,11 +138,11 @@ type State = "healthy" | "unproven" | "fault" | "drain";
 
 function stateOf(client: RankedClient, policy: string, node: NodeCondition | undefined, before: History): State {
   const rank = client.ranks.get(policy);
-  if (node?.condition === "bad" || node?.condition === "unresponsive" || (rank ?? RANK.noData) >= RANK.poor)
-    return "fault";
+  const isDown = node?.condition === "unresponsive" && node.isAliveWithoutSidecar !== true;
+  if (node?.condition === "bad" || isDown || (rank ?? RANK.noData) >= RANK.poor) return "fault";
   // A rank that is changing neither begins a healthy time nor ends one.
   const isRankFine = policy === NO_POLICY || (rank === undefined ? before.since !== undefined : isGood(rank));
-  return client.isSchedulable && isSound(node) && isRankFine ? "healthy" : "unproven";
+  return client.isSchedulable && isSound(node) && node?.isTooBusy !== true && isRankFine ? "healthy" : "unproven";
 }
 
 function historyAfter({ since, outage, faultsAtMonoMs }: History, state: State, now: Since): History {

@@ -158,7 +158,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const clients = ranked ?? (await this.#rebalancer.unrankedClients(datacenter, signal));
     this.#cluster = { clients, avoided };
     this.#waits.retain(jobs);
-    this.#health.observe(clients, conditions.nodes.values());
+    this.#health.observe(clients, conditions.nodes);
     this.#resting.observe(
       clients.flatMap(({ id, isSchedulable }) => (isSchedulable && this.#rebalancer.mayBeTarget(id) ? id : [])),
     );

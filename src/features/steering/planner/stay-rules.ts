@@ -12,6 +12,7 @@ import type { SafeStop, StopGuard } from "../moves/stop-guard.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
 import { reasonNotToRepeat } from "./attempts.js";
 import type { Candidate } from "./candidates.js";
+import type { ClientHealth } from "./client-health.js";
 import { provenAt, reasonToWait, type Timing, usualWaitMs } from "./delays.js";
 import { reasonNotToRecord } from "./dry-run.js";
 import { isOptional } from "./goals.js";
@@ -27,6 +28,7 @@ export type PastMoves = Pick<Ledger, "replacing" | "lastFailure" | "lastOptional
 /** Holds a move that would bring a gain, and all that a rule may read. */
 export interface Proposal extends Timing {
   wait: Wait;
+  health: ClientHealth;
   candidate: Candidate;
   stop: ProposedStop;
   /** The IDs of the clients for which the allocation would be stopped. */
@@ -58,6 +60,7 @@ const RULES: readonly Rule[] = [
   (move) => reasonNotToRepeat(move, usualWaitMs(move.candidate, move.delays)),
   reasonToAwaitRest,
   reasonToAwaitClients,
+  reasonToAwaitBusyTargets,
   ({ candidate, observed, rebalancer }) => rebalancer.reasonToWait(candidate, observed),
   (move) => reasonToWait(move.wait, move.targets, move),
   reasonToAwaitRanks,
@@ -70,8 +73,8 @@ const RULES: readonly Rule[] = [
 const PAUSE_AFTER_FAILURE_MS = 300_000;
 /** Rebalancing leaves this many of the overlapping moves to a fault or a failover. */
 const RESERVED_MOVES = 2;
-/** Up to this share of the clients that Nomad prefers can show outdated values. */
-const MAX_STALE_SHARE = 0.1;
+/** Up to this share of the clients that Nomad prefers can show outdated values, or be too busy to measure. */
+const MAX_DOUBTFUL_SHARE = 0.1;
 
 /** Returns why the allocation stays, or what the stop guard has read just before its stop. */
 export async function judgeMove(move: Proposal): Promise<Verdict<SafeStop>> {
@@ -115,7 +118,7 @@ function reasonToAwaitHeldClients({ candidate, targets, observed }: Proposal): S
       : (ranks.get(policy) ?? RANK.noData) > bestRank;
   });
   const hasFaulty = stale.some(({ ranks }) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor);
-  return hasFaulty || stale.length > preferred.length * MAX_STALE_SHARE ? { code: "clients-held" } : undefined;
+  return hasFaulty || stale.length > preferred.length * MAX_DOUBTFUL_SHARE ? { code: "clients-held" } : undefined;
 }
 
 /**
@@ -131,6 +134,13 @@ function reasonToAwaitClients({ candidate, observed: { job, clients, avoided } }
     (one) => one.sides?.has(policy) && !one.held && isDoubtful(one),
   );
   return client && { code: "unresponsive-node", node: nameOf(client) };
+}
+
+/** A sidecar that is too busy to measure would miss a fault. Nomad chooses among all targets, so even a few such ones count. */
+function reasonToAwaitBusyTargets({ candidate, targets, health, observed }: Proposal): StayReason | undefined {
+  const busy = candidate.goal.urgency === "urgent" ? [] : targets.filter((id) => health.isTooBusy(id));
+  const client = busy.length > targets.length * MAX_DOUBTFUL_SHARE && observed.clients.find(({ id }) => id === busy[0]);
+  return client ? { code: "busy-node", node: nameOf(client) } : undefined;
 }
 
 /** An outdated best rank would attract the replacement. */

@@ -21,6 +21,10 @@ export interface NodeCondition {
   isUnjudged?: boolean;
   /** True if the node is not `bad`, but is down in Consul, in maintenance, or has a fault that is marked as known. */
   isUnfit?: boolean;
+  /** True if the node's sidecar stalls too much to notice a fault. That leaves its condition as it is. */
+  isTooBusy?: boolean;
+  /** True if the node is `unresponsive` only because it has no sidecar, and Consul reports it as alive. */
+  isAliveWithoutSidecar?: boolean;
   /** True if the node's links have a bad fault for which no single node is to blame. That leaves its condition as it is. */
   sharesFault?: boolean;
 }
@@ -60,10 +64,12 @@ const FAULTS_THAT_STILL_PUBLISH: ReadonlySet<string | undefined> = new Set([unde
 
 /**
  * Returns each node's condition by name, or undefined during a Consul outage, because the node views are stale then.
+ * A view does not say whether a node without a sidecar is alive. That needs the names of the nodes that have `failed` in Consul.
  */
 export function classifyNodes(
   nodes: readonly NodeView[],
   verdict: CurrentHealth,
+  failed?: readonly string[],
 ): Map<string, NodeCondition> | undefined {
   if (verdict.silent.some((source) => outageHidesNodeStates(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
@@ -80,6 +86,8 @@ export function classifyNodes(
     const clientId = state?.record.nomadNodeId;
     const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
     const unfit = (alive === false || fault?.isMaintenance === true || known.includes(name)) && { isUnfit: true };
+    if (trust === "no-sidecar" && fault === undefined && !unfit && failed?.includes(name) === false)
+      return { condition: "unresponsive", isAliveWithoutSidecar: true };
     if (!isTrusted(trust) || !isRunning || state === undefined)
       return { condition: "unresponsive", clientId, ...unfit };
     // The findings are sorted worst first.
@@ -94,6 +102,7 @@ export function classifyNodes(
       clientId,
       isUnjudged,
       sharesFault,
+      ...(state.record.isTooBusy && { isTooBusy: true }),
       ...unfit,
     };
   };
@@ -131,6 +140,13 @@ export function addObservation(
     });
   }
   return { state: "fresh", nodes, atMs: monoMs };
+}
+
+/** Returns the IDs of the bad and the unresponsive clients. One whose sidecar was removed is avoided only for a while. */
+export function avoidedClients(nodes: Iterable<TimedNodeCondition>): Set<string> {
+  const isAvoided = ({ condition, isAliveWithoutSidecar, forMs }: TimedNodeCondition) =>
+    condition === "bad" || (condition === "unresponsive" && !(isAliveWithoutSidecar && forMs >= MAX_FAULT_PAUSE_MS));
+  return new Set([...nodes].filter(isAvoided).flatMap(({ clientId }) => clientId ?? []));
 }
 
 function durationsOf({ condition }: NodeCondition, last: TimedNodeCondition | undefined, elapsedMs: number) {

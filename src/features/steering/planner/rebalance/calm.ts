@@ -115,9 +115,10 @@ function unprovenOf(clients: readonly RankedClient[], policy: string, around: Su
     waits.flatMap(({ candidate: { choice } }) => (choice.stay === undefined ? choice.targets : [])),
   );
   const waitEndMs = groupWaitEnd(waits, delays).sinceMonoMs;
-  return clients.flatMap((client) => {
+  return clients.flatMap((client): Disturbance | [] => {
     const { sinceMonoMs: endMs, sinceMs: untilMs } = provenAt(health.healthOf(client.id, policy), delays);
     if (!targets.has(client.id) || endMs <= waitEndMs) return [];
+    if (health.isTooBusy(client.id)) return { client, endMs, reason: { code: "busy-node", node: nameOf(client) } };
     return { client, endMs, reason: { code: "waiting-to-rebalance", untilMs, node: nameOf(client) } };
   });
 }

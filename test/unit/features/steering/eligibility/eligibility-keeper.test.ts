@@ -822,6 +822,24 @@ describe("classifyNodes", () => {
     return classifyNodes(nodes, edit(verdict))?.get("host-3");
   };
 
+  test.each([
+    { title: "alive in Consul", failed: [], expected: true },
+    { title: "failed in Consul", failed: ["host-3"], expected: undefined },
+    { title: "of unknown liveness", failed: undefined, expected: undefined },
+  ])("says whether a node without a sidecar is alive, if it is $title", ({ failed, expected }) => {
+    const bare: NodeView = { name: "host-3", id: "", address: "", datacenter: "dc1", trust: "no-sidecar" };
+    const nodes = network.hosts.map((host) => (host.name === bare.name ? bare : host.view()));
+    const verdict = clusterHealthOf({ nodes, silent: [], nowMs: network.time.nowMs() });
+    expect(classifyNodes(nodes, verdict, failed)?.get(bare.name)?.isAliveWithoutSidecar).toBe(expected);
+  });
+
+  test("notes that a node is too busy to measure, although no finding says so", () => {
+    const { state } = network.hosts[2]!.view();
+    const busy = { ...state, record: { ...state?.record, isTooBusy: true } } as NonNullable<NodeView["state"]>;
+    const withoutFindings = (verdict: ClusterHealth) => ({ ...verdict, findings: [] });
+    expect(classify({ state: busy }, withoutFindings)).toMatchObject({ condition: "good", isTooBusy: true });
+  });
+
   test("classifies a lossy node as bad if it still replies to probes while Consul reports it as failed", () => {
     expect(classify({ alive: true, fault: { what: "agent-down" } })).toMatchObject({ condition: "bad" });
   });

@@ -10,7 +10,7 @@ function faultsAfter(phases: readonly Phase[]): number {
   const client = { id: "c1", node: "n1", pool: "default", datacenter: "dc1", isSchedulable: true, ranks: new Map() };
   for (const [condition, seconds] of phases)
     for (const endMs = atMs + seconds * 1_000; atMs < endMs; atMs += 5_000)
-      health.observe([client], [{ clientId: "c1", condition }]);
+      health.observe([client], new Map([["node-1", { clientId: "c1", condition }]]));
   return health.healthOf("c1", NO_POLICY).faults;
 }
 

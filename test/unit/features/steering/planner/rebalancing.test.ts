@@ -198,7 +198,8 @@ describe("rebalancing", () => {
     job.hasRoom = false;
     await nodesAfterMinutes(6);
     expect(await reason()).toBe(
-      "The allocation does not fit on node-5 and node-6: memory exhausted. It needs 550 MHz of CPU and 1056 MB of memory.",
+      "The allocation does not fit on node-5 and node-6: memory exhausted. It needs 550 MHz of CPU and 1056 MB of memory. " +
+        "See docs/how-to/troubleshoot.md#make-room.",
     );
   });
 
@@ -351,10 +352,53 @@ describe("rebalancing waits", () => {
     expect(await nodesAfterMinutes(7)).toBe(ends);
   });
 
-  test("for ever for a client without a sidecar", async () => {
+  const WITHOUT_SIDECAR = { condition: "unresponsive", isAliveWithoutSidecar: true } as const;
+
+  test("for the usual five minutes for a rebuilt zone whose clients have no sidecar", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
-    for (const n of [5, 6]) model.hosts.delete(`node-${n}`);
-    expect([await nodesAfterMinutes(7), model.plannedOn]).toEqual(["112344", []]);
+    for (const n of [5, 6]) model.hosts.set(`node-${n}`, WITHOUT_SIDECAR);
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+  });
+
+  test("for five more minutes if the leader has seen those sidecars go", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    await nodesAfterMinutes(0.5);
+    for (const n of [5, 6]) model.hosts.set(`node-${n}`, WITHOUT_SIDECAR);
+    expect([await nodesAfterMinutes(9.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+  });
+
+  test.each([
+    { title: "that Consul does not list", host: undefined },
+    { title: "that is down, or whose sidecar has no readable record", host: { condition: "unresponsive" } as const },
+  ])("for ever for a client $title", async ({ host }) => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    for (const n of [5, 6]) {
+      model.hosts.delete(`node-${n}`);
+      if (host) model.hosts.set(`node-${n}`, host);
+    }
+    expect([await nodesAfterMinutes(12), model.plannedOn]).toEqual(["112344", []]);
+  });
+
+  test("for ever for a client without a sidecar, if the group has a policy", async () => {
+    const crowded = { onNodes: [1, 1, 1], zones: "aa", ranks: [1, 5] as Rank[], followsRanks: true, group: PLAIN };
+    const { model, nodesAfterMinutes } = cluster(crowded);
+    model.hosts.set("node-2", WITHOUT_SIDECAR);
+    expect(await nodesAfterMinutes(12)).toBe("111");
+  });
+
+  test.each([[[6]], [[5, 6]]])("while the targets %j are too busy to measure, and five minutes more", async (busy) => {
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
+    for (const n of busy) model.hosts.get(`node-${n}`)!.isTooBusy = true;
+    expect(await nodesAfterMinutes(12)).toBe("112344");
+    expect(await reason()).toContain(`the sidecar of node-${busy[0]} is too busy to measure`);
+    for (const n of busy) model.setNode(n, "good");
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+  });
+
+  test("not for a busy client that the group would leave", async () => {
+    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    model.hosts.get("node-1")!.isTooBusy = true;
+    expect(await nodesAfterMinutes(9)).toBe("123456");
   });
 
   test("during a pause", async () => {

@@ -288,6 +288,11 @@ describe("an outward move", () => {
       codes: ["deploying"],
     },
     {
+      title: "beside a far client that is too busy to measure",
+      change: (model) => (model.hosts.get("node-4")!.isTooBusy = true),
+      codes: ["busy-node"],
+    },
+    {
       title: "beside an unresponsive client",
       change: (model) => model.setNode(4, "unresponsive"),
       codes: ["unresponsive-node"],
