@@ -5,7 +5,7 @@ without retries. The usual CONSUL_* and NOMAD_* variables apply. The ending of a
 
   mesh       The calls go to the service's Connect proxies.
   proxied    The list of instances is up to 5 s old, as in a load balancer.
-  routed     The calls go to Traefik on port 8080, which finds the instances itself.
+  routed     The calls go to Traefik on port 8088, which finds the instances itself.
   unchecked  Consul cannot tell which instances work, so a failed call is retried on the others.
   nomad      The service is in Nomad's registry, which lists failing instances too. A call needs /healthy, and is retried.
 """
@@ -83,7 +83,7 @@ def keep_calling(service):
         began = time.monotonic()
         try:
             if service.endswith("routed"):
-                urls = [urllib.request.Request("http://127.0.0.1:8080/", headers={"Host": service})]
+                urls = [urllib.request.Request("http://127.0.0.1:8088/", headers={"Host": service})]
             elif not service.endswith("proxied") or call % (5 * CALLS_PER_S) == 0:
                 urls = (urls_in_nomad if in_nomad else urls_in_consul)(agent, service)
             outcome = request(urls, call, retries=in_nomad or service.endswith("unchecked"))

@@ -5,7 +5,7 @@ import { fromCondaForge, type JobLab } from "./job-lab.js";
 
 const VERSION = "3.7.1";
 
-/** A request to port 8080 goes to the service that its Host header names, if that has the tag `traefik.enable=true`. */
+/** A request to port 8088 goes to the service that its Host header names, if that has the tag `traefik.enable=true`. */
 export async function startTraefik(lab: JobLab): Promise<ManagedProcess> {
   const consul = {
     exposedByDefault: "false",
@@ -19,7 +19,7 @@ export async function startTraefik(lab: JobLab): Promise<ManagedProcess> {
     ...lab.space(0).prefix,
     await fromCondaForge("traefik", VERSION),
     "--global.checkNewVersion=false",
-    "--entryPoints.web.address=127.0.0.1:8080",
+    "--entryPoints.web.address=127.0.0.1:8088",
     ...Object.entries(consul).map(([name, value]) => `--providers.consulCatalog.${name}=${value}`),
   ];
   const { env, folder } = lab;

@@ -95,7 +95,7 @@ async function runJob({ name, count, datacenters }: Job): Promise<void> {
     }
   }`;
   writeFileSync(join(lab.folder.path, "job.nomad.hcl"), job);
-  await lab.run("nomad job run job.nomad.hcl");
+  await lab.run("nomad job run -detach job.nomad.hcl");
 }
 
 /** Returns the sorted zones of the job's serving instances. */
@@ -134,7 +134,8 @@ async function leaderAllocation(): Promise<string | undefined> {
  * first five.
  */
 async function expectRebalancing(sinceMs: number): Promise<void> {
-  await sleep(ROUTES_SETTLE_MS);
+  // The outage or the drains still fail requests for a while. IBRL stops nothing in that time, as the ledger will show.
+  await sleep(3 * ROUTES_SETTLE_MS);
   const firstCall = caller.outcomes().length;
   const evenAtMs = new Map<Job, number>();
   let [shown, explainedAtMs] = ["", 0];
@@ -183,11 +184,11 @@ step("the install selects the running jobs of a namespace", async () => {
   await lab.run("nomad namespace apply shop");
   for (const job of JOBS) await runJob(job);
   traefik = await startTraefik(lab);
+  for (const job of JOBS) await expectZones(job, new RegExp(`^${job.even}$`));
   const output = await lab.install(`${CERTIFICATE_FLAGS} --rebalance shop`);
   note(output);
   expect(output).toContain("2 jobs are selected");
   expect(await writableServices([SIX.name, ...NEVER_MARKED_SERVICES])).toEqual([SIX.name]);
-  expect(await Promise.all(JOBS.map(zonesOf))).toEqual(JOBS.map(({ even }) => even));
   caller = await startCaller(lab, JOBS, CALLS_PER_S);
   await eventually(() => expect(caller.outcomes().length).toBeGreaterThan(100));
   expect(failuresSince(0)).toEqual([]);
