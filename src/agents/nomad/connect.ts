@@ -23,6 +23,8 @@ import { volumeCalls } from "./volumes.js";
 /** Every call rejects only with NomadError. Code that uses the client declares the subset of calls that it needs. */
 export type NomadConnection = ReturnType<typeof connectNomad>;
 
+type ConnectOptions = Partial<NomadLimits> & { onSkipped?: OnSkipped; http?: HttpClient; nowMs?: () => number };
+
 const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 1024 };
 
 /**
@@ -31,7 +33,7 @@ const DEFAULT_LIMITS: NomadLimits = { timeoutMs: 5_000, maxBytes: 16 * 1024 * 10
  */
 export function connectNomad(
   settings: NomadSettings,
-  { onSkipped = () => {}, http, ...given }: Partial<NomadLimits> & { onSkipped?: OnSkipped; http?: HttpClient } = {},
+  { onSkipped = () => {}, http, nowMs = Date.now, ...given }: ConnectOptions = {},
 ) {
   const sender = createSender(settings, { ...DEFAULT_LIMITS, ...given }, onSkipped, http);
   const nodes = nodeCalls(sender);
@@ -47,7 +49,7 @@ export function connectNomad(
     steering: steeringCalls(sender.send),
     evictions: evictionCalls(sender),
     userJobs,
-    stuckJobs: stuckJobFinder({ send: sender.send, ...nodes, ...userJobs }),
+    stuckJobs: stuckJobFinder({ send: sender.send, nowMs, ...nodes, ...userJobs }),
     volumes: volumeCalls(sender.send),
     permissionTests: permissionTests(sender.send),
     /** Reads the certificate files again if they have changed. Throws SettingsError, and then keeps the old ones. */

@@ -130,6 +130,8 @@ export interface DeployingGroups {
   all: readonly string[];
   /** Those of which Nomad has placed nothing. They have no progress deadline, so the deployment waits for ever. */
   unplaced: readonly string[];
+  /** True if the latest deployment has failed, and Nomad has not collected it yet. */
+  hasFailed?: boolean;
 }
 
 const deploymentGroups = json.property(
@@ -141,6 +143,7 @@ const deploymentGroups = json.property(
 export function decodeDeployingGroups(value: unknown): DeployingGroups {
   const groups = isActiveDeployment(value) ? [...deploymentGroups.read(value)] : [];
   return {
+    ...(value !== null && deploymentStatus.read(value) === "failed" && { hasFailed: true }),
     all: groups.map(([name]) => name),
     unplaced: groups.flatMap(([name, { DesiredTotal = 0, PlacedAllocs }]) =>
       DesiredTotal > 0 && PlacedAllocs === 0 ? name : [],

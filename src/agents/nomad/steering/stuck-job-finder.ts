@@ -4,11 +4,22 @@ import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { nomadHas } from "../admin/versions.js";
 import { JOB_LIST, jobPath, jobRead, NODE_LIST, type NomadCallOptions, readJob, type SendNomadCall } from "../call.js";
+import { nanosAsMs } from "../decode.js";
 import { type JobName, jobKey, jobNameFields, toJobName } from "../job-name.js";
 import type { NomadUserJobs } from "../user-jobs.js";
 import { decodeGroupAllocation } from "./allocations.js";
+import { isDraining, listedClientFields } from "./clients.js";
 import { isActiveDeployment } from "./health.js";
-import { canaryGroupsOf, type JobUpdate, type StuckJob, versionToRevertTo } from "./stuck-job.js";
+import {
+  canaryGroupsOf,
+  type JobUpdate,
+  judgeUpdate,
+  NO_UNUSUAL_CLIENTS,
+  reaches,
+  type StuckJob,
+  type UnusualClients,
+  wantsDeployments,
+} from "./stuck-job.js";
 
 /** Rejects with NomadError, also if the token may not read the jobs of every namespace. */
 export type FindStuckJobs = (options?: NomadCallOptions) => Promise<StuckJob[]>;
@@ -16,6 +27,8 @@ export type FindStuckJobs = (options?: NomadCallOptions) => Promise<StuckJob[]>;
 export interface StuckJobFinderDeps extends Pick<NomadUserJobs, "requireAllNamespaces"> {
   send: SendNomadCall;
   serverVersions: (options?: NomadCallOptions) => Promise<readonly string[]>;
+  /** The Unix time, with which the servers' times are compared. */
+  nowMs: () => number;
 }
 
 /** The list shows no version, but its filter sees the whole job. A successful deployment makes a version stable. */
@@ -24,53 +37,79 @@ const MAX_CONCURRENT_READS = 4;
 /** A system job's allocations take about 3 kB on each client, and its ended ones are listed too. */
 const MAX_ALLOCATIONS_BYTES = 128 * 1024 * 1024;
 
-export function stuckJobFinder({ send, serverVersions, requireAllNamespaces }: StuckJobFinderDeps): FindStuckJobs {
+const PENDING_EVALUATIONS = jobRead("evaluations", "/v1/evaluations", { namespace: "*", status: "pending" });
+
+export function stuckJobFinder(deps: StuckJobFinderDeps): FindStuckJobs {
+  const { send, serverVersions, requireAllNamespaces, nowMs } = deps;
   /** The revisions that cannot become stuck. A job without deployments is never stable, and would be read each time. */
   let settled = new Set<string>();
-  /** A system job stays stuck until it or one of its allocations changes, and its list of allocations is large. */
-  let stuckSystemJobs = new Map<string, StuckJob>();
+  /** A failed system job stays stuck while its state is the same, and its list of allocations is large. */
+  const failedSystemJobs = new Map<string, { state: string; job: StuckJob }>();
 
-  const inspect = async (name: JobName, options: NomadCallOptions): Promise<StuckJob | "settled" | undefined> => {
-    const callFor = (part: string) => jobRead("job", jobPath(name.jobId) + part, { namespace: name.namespace });
-    const { pool, datacenters, ...job } = await readJob(send, name, updatedJob.read, options);
-    if (!job.isSystem && job.canaryGroups.length === 0) return "settled";
-    const allocationList = { maxBytes: MAX_ALLOCATIONS_BYTES, ...callFor("/allocations") };
-    const allocations = await send(allocationList, json.array(json.field(decodeGroupAllocation)).read, options);
-    // The old allocation of a service is replaced by one of its own version if it fails or its client disconnects.
-    if (allocations.every((one) => one.jobVersion >= job.version || one.status === "complete")) return "settled";
-    const deployment = await send(callFor("/deployment"), (value) => decodeDeployment(value, job.version), options);
-    const update = { deployment, allocations, ...job };
-    if (versionToRevertTo(update, () => true) === undefined) return undefined;
-    const unready = await send({ ...NODE_LIST, query: { filter: 'Status != "ready"' } }, clientIds.read, options);
-    const revertTo = versionToRevertTo(update, (id) => !unready.includes(id));
-    if (revertTo === undefined) return undefined;
+  const readClients = async (reach: StuckJob["reach"], options: NomadCallOptions): Promise<UnusualClients> => {
+    const isService = "clientIds" in reach;
+    const call = isService ? { ...NODE_LIST, query: { filter: 'Status != "ready"' } } : NODE_LIST;
+    const clients = (await send(call, clientList.read, options)).filter((client) => reaches({ reach }, client));
+    const idsOf = (some: typeof clients) => new Set(some.map(({ id }) => id));
+    if (isService) return { ...NO_UNUSUAL_CLIENTS, skipped: idsOf(clients) };
+    return {
+      skipped: idsOf(clients.filter((client) => !client.isReady || client.isDraining)),
+      old: idsOf(clients.filter(({ isReady, version }) => isReady && !nomadHas("systemDeployments", version))),
+    };
+  };
+
+  /** The reads are in the order in which Nomad acts, so that an update that makes progress meanwhile never looks stalled. */
+  const inspect = async (listed: ListedJob, isEvaluated: boolean, options: NomadCallOptions) => {
+    const name = toJobName(listed);
+    const latest = await send(partOf(name, "deployment"), decodeDeployment, options);
+    if (!listed.isSystem && (latest?.state === "running" || latest?.state === "paused")) return undefined;
+    const state = JSON.stringify([listed.summaryIndex, latest]);
+    const known = failedSystemJobs.get(revisionKey(listed));
+    if (known?.state === state) return known.job;
+    const { index, pool, datacenters, ...job } = await readJob(send, name, updatedJob.read, options);
+    const allocationList = { maxBytes: MAX_ALLOCATIONS_BYTES, ...partOf(name, "allocations") };
+    const allocations = await send(allocationList, (value) => decodeAllocations(value, nowMs()), options);
+    // Until its canaries are promoted, a service replaces a failed or lost allocation by one of the same old version.
+    const ended = job.canaryGroups.length > 0 ? ["complete"] : ["complete", "failed", "lost"];
+    if (allocations.every((one) => one.jobVersion >= job.version || ended.includes(one.status))) {
+      settled.add(revisionKey(listed));
+      return undefined;
+    }
+    // After a revert or a collection, the job's latest deployment is that of another version.
+    const deployment = latest?.version === job.version ? latest.state : undefined;
+    const update = { deployment, allocations, isEvaluated: isEvaluated && index === listed.index, ...job };
+    if (judgeUpdate(update, NO_UNUSUAL_CLIENTS) === undefined) return undefined;
     // Before Nomad 1.11, a change of a client also evaluates the jobs of its ended allocations.
     const reach = job.isSystem ? { pool, datacenters } : { clientIds: new Set(allocations.map((one) => one.clientId)) };
-    return { revertTo, reach, ...name };
+    const verdict = judgeUpdate(update, await readClients(reach, options));
+    const stuck = verdict && { ...verdict, reach, ...name };
+    if (job.isSystem && stuck?.revertTo !== undefined) failedSystemJobs.set(revisionKey(listed), { state, job: stuck });
+    return stuck;
   };
 
   return async (options = {}) => {
     // Nomad would omit the namespaces that the token may not list, without an error.
     await requireAllNamespaces(options);
     const listed = await send({ ...JOB_LIST, query: { namespace: "*", filter: UNSTABLE_JOBS } }, jobs.read, options);
-    settled = new Set(listed.map(revisionKey).filter((key) => settled.has(key)));
-    const stuck = new Map(listed.map((job) => [job, stuckSystemJobs.get(stateKey(job))]));
-    const open = listed.filter((job) => !settled.has(revisionKey(job)) && stuck.get(job) === undefined);
-    const versions = open.some(({ isSystem }) => isSystem) ? await serverVersions(options) : [];
+    const revisions = new Set(listed.map(revisionKey));
+    settled = new Set([...settled].filter((key) => revisions.has(key)));
+    for (const key of failedSystemJobs.keys()) if (!revisions.has(key)) failedSystemJobs.delete(key);
+    const unsettled = listed.filter((job) => !settled.has(revisionKey(job)));
+    const versions = unsettled.some(({ isSystem }) => isSystem) ? await serverVersions(options) : [];
     const hasSystemDeployments = versions.some((version) => nomadHas("systemDeployments", version));
+    const open = unsettled.filter(({ isSystem }) => !isSystem || hasSystemDeployments);
+    if (open.length === 0) return [];
+    const unevaluated = await send(PENDING_EVALUATIONS, decodeUnevaluatedJobs, options);
+    const found = new Map<ListedJob, StuckJob | undefined>();
     await forEachConcurrently(open, MAX_CONCURRENT_READS, async (job) => {
-      if (job.isSystem && !hasSystemDeployments) return;
-      const result = await undefinedOnError("not-found", inspect(toJobName(job), options));
-      if (result === "settled") settled.add(revisionKey(job));
-      else stuck.set(job, result);
+      found.set(job, await undefinedOnError("not-found", inspect(job, !unevaluated.has(jobKey(job)), options)));
     });
-    const found = [...stuck].flatMap(([job, result]) => (result === undefined ? [] : { job, result }));
-    stuckSystemJobs = new Map(
-      found.filter(({ job }) => job.isSystem).map(({ job, result }) => [stateKey(job), result]),
-    );
-    return found.map(({ result }) => result);
+    return open.flatMap((job) => found.get(job) ?? []);
   };
 }
+
+const partOf = ({ jobId, namespace }: JobName, part: string) =>
+  jobRead("job", `${jobPath(jobId)}/${part}`, { namespace });
 
 const isSystem = json.at("Type", json.equals("system"));
 type ListedJob = ReturnType<typeof listedJob.read>;
@@ -83,23 +122,49 @@ const listedJob = json.object({
 });
 const jobs = json.array(listedJob);
 const revisionKey = (job: ListedJob) => `${jobKey(job)}${job.index}`;
-const stateKey = (job: ListedJob) => `${revisionKey(job)}/${job.summaryIndex}`;
-const clientIds = json.array(json.property("ID", json.text));
+
+const clientList = json.array(
+  json.object({ ...listedClientFields, isDraining: json.at("", isDraining), version: json.at("Version", json.string) }),
+);
 
 const updatedJob = json.object({
   isSystem,
+  index: json.at("JobModifyIndex", json.count),
   version: json.at("Version", json.count),
   canaryGroups: json.at("", json.mapped(json.anyObject, canaryGroupsOf)),
+  wantsDeployments: json.at("", json.mapped(json.anyObject, wantsDeployments)),
   pool: json.at("NodePool", json.stringOrEmpty),
   datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
 });
 
+const createdAtMs = json.property("CreateTime", nanosAsMs);
+
+function decodeAllocations(value: unknown, nowMs: number): JobUpdate["allocations"] {
+  return json.anyArray
+    .read(value)
+    .map((one) => ({ ageMs: nowMs - createdAtMs.read(one), ...decodeGroupAllocation(one) }));
+}
+
+const evaluations = json.arrayOrEmpty(
+  json.object({
+    namespace: json.at("Namespace", json.text),
+    jobId: json.at("JobID", json.text),
+    trigger: json.at("TriggeredBy", json.string),
+  }),
+);
+
+/** Returns the keys of the jobs whose newest version waits for the scheduler. */
+function decodeUnevaluatedJobs(value: unknown): Set<string> {
+  const isNewVersion = ({ trigger }: { trigger: string }) => trigger === "job-register" || trigger === "job-scaling";
+  return new Set(evaluations.read(value).filter(isNewVersion).map(jobKey));
+}
+
 const deploymentState = json.object({ JobVersion: json.count, Status: json.text });
 
-/** After a revert or a collection, the job's latest deployment is that of another version. */
-function decodeDeployment(value: unknown, version: number): JobUpdate["deployment"] {
-  if (!isActiveDeployment(value)) return undefined;
-  const { JobVersion, Status } = deploymentState.read(value);
-  if (JobVersion !== version) return undefined;
-  return Status === "running" ? "running" : "paused";
+/** A deployment that has succeeded or was cancelled limits nothing. An unknown state counts as a pause. */
+function decodeDeployment(value: unknown): { version: number; state: JobUpdate["deployment"] } | undefined {
+  if (value === null) return undefined;
+  const { JobVersion: version, Status } = deploymentState.read(value);
+  if (Status === "running" || Status === "failed") return { version, state: Status };
+  return isActiveDeployment(value) ? { version, state: "paused" } : undefined;
 }

@@ -1,6 +1,7 @@
 /**
- * Recognizes a stuck job, whose failed or rejected update Nomad would resume at the job's next evaluation. It does no
- * I/O. A failed deployment is no evidence, because Nomad collects it within minutes.
+ * Recognizes a stuck job, whose unfinished update Nomad could resume at the job's next evaluation. It does no I/O.
+ * A job that still runs an older version is stuck, unless it is in a state that is known to be harmless. The tests of
+ * test/harness/job-histories/ try these states on a real server, so run them before you add one.
  */
 import * as json from "../../../base/json/json-fields.js";
 import { someNames } from "../../../base/text/figure-text.js";
@@ -9,25 +10,43 @@ import type { JobName } from "../job-name.js";
 import type { GroupAllocation } from "./allocations.js";
 import { allowsDatacenter } from "./placement-rules.js";
 
+/** The time after which an allocation counts as started, although Nomad has not judged its health. */
+const START_MS = 60_000;
+
+type Allocation = Pick<GroupAllocation, "clientId" | "group" | "jobVersion" | "status" | "isLive" | "wasHealthy">;
+
 export interface JobUpdate {
   version: number;
   /** True for a system job. Before Nomad 1.11 it has no deployments, and must not be tested. */
   isSystem: boolean;
   /** The groups that an update gives canaries. */
   canaryGroups: readonly string[];
-  /** The state of the current version's deployment, if that is active. */
-  deployment: "running" | "paused" | undefined;
-  allocations: readonly Pick<
-    GroupAllocation,
-    "clientId" | "group" | "jobVersion" | "status" | "isLive" | "wasHealthy"
-  >[];
+  /** False if every group has `max_parallel = 0`. */
+  wantsDeployments: boolean;
+  /** The state of the current version's deployment. Undefined if there is none, or Nomad has collected it. */
+  deployment: "running" | "paused" | "failed" | undefined;
+  /** False until the scheduler has seen the current version. */
+  isEvaluated: boolean;
+  allocations: readonly (Allocation & { ageMs: number })[];
 }
+
+/** The clients that the job can use, as far as they differ from the usual. */
+export interface UnusualClients {
+  /** An evaluation leaves the allocations on these clients alone. */
+  skipped: ReadonlySet<string>;
+  /** These clients are too old to judge a system job's health, so Nomad makes no deployment for that job. */
+  old: ReadonlySet<string>;
+}
+
+export const NO_UNUSUAL_CLIENTS: UnusualClients = { skipped: new Set(), old: new Set() };
 
 export interface JobRevert extends JobName {
   revertTo: number;
 }
 
-export interface StuckJob extends JobRevert {
+export interface StuckJob extends JobName {
+  /** Undefined while nothing shows that the update has failed, so that the hold should end by itself. */
+  revertTo: number | undefined;
   /** A change of any of these clients makes Nomad evaluate the job. A datacenter can contain the wildcard `*`. */
   reach: { pool: string; datacenters: readonly string[] } | { clientIds: ReadonlySet<string> };
 }
@@ -45,17 +64,20 @@ export interface Hold {
   clients: readonly HoldableClient[];
 }
 
-/** Returns the version to revert a stuck job to, or undefined if the job is not stuck. */
-export function versionToRevertTo(update: JobUpdate, isReady: (clientId: string) => boolean): number | undefined {
-  const onReadyClients = update.allocations.filter(({ clientId }) => isReady(clientId));
-  return hasStalled(update) ? olderVersionRunning(onReadyClients, update.version) : undefined;
+/** Returns undefined if an evaluation of the job is harmless. */
+export function judgeUpdate(update: JobUpdate, clients: UnusualClients): Pick<StuckJob, "revertTo"> | undefined {
+  const exposed = update.allocations.filter(({ clientId }) => !clients.skipped.has(clientId));
+  const olderVersion = olderVersionRunning(exposed, update.version);
+  if (olderVersion === undefined) return undefined;
+  const state = update.isSystem ? systemState(update, exposed, clients.old) : serviceState(update);
+  return state === "harmless" ? undefined : { revertTo: state === "stalled" ? olderVersion : undefined };
 }
 
 /**
  * Returns the oldest version before `version` that still runs, because no later one has replaced all of its allocations.
  * An unhealthy allocation does not count: it is what a revert has yet to replace.
  */
-export function olderVersionRunning(allocations: JobUpdate["allocations"], version: number): number | undefined {
+export function olderVersionRunning(allocations: readonly Allocation[], version: number): number | undefined {
   const running = allocations.filter(
     ({ isLive, status, wasHealthy }) => isLive && status === "running" && wasHealthy !== false,
   );
@@ -63,14 +85,47 @@ export function olderVersionRunning(allocations: JobUpdate["allocations"], versi
   return oldest < version ? oldest : undefined;
 }
 
-function hasStalled({ version, isSystem, canaryGroups, deployment, allocations }: JobUpdate): boolean {
+type UpdateState = "harmless" | "starting" | "stalled";
+
+/** A service's deployment limits its update even after it has failed, but Nomad collects it once its allocations have ended. */
+function serviceState({ version, canaryGroups, deployment, isEvaluated, allocations }: JobUpdate): UpdateState {
+  // The evaluation that is due makes the deployment.
+  if (!isEvaluated) return "harmless";
+  if (deployment === undefined) return "stalled";
+  // Nothing of a rejected canary's deployment runs, so Nomad can collect that deployment at any moment.
+  return deployment === "failed" && lacksCanary(canaryGroups, allocations, version) ? "stalled" : "harmless";
+}
+
+/** A group that the update does not change gets the new version in place, so each group is judged by itself. */
+export function lacksCanary(canaryGroups: readonly string[], allocations: readonly Allocation[], version: number) {
+  const hasCanary = (group: string) =>
+    allocations.some((one) => one.group === group && one.jobVersion === version && one.isLive);
+  return !canaryGroups.every(hasCanary);
+}
+
+/**
+ * Each evaluation of a system job replaces more allocations, also if its deployment is paused or has failed. It stops
+ * the old one before it tests whether the new one fits.
+ */
+function systemState(update: JobUpdate, exposed: readonly Allocation[], oldClients: ReadonlySet<string>): UpdateState {
+  const { version, deployment, allocations } = update;
+  if (!update.isEvaluated) return "starting";
+  const getsNoDeployment = !update.wantsDeployments || oldClients.size > 0;
+  const isUnderWay = deployment === "running" || (deployment === undefined && getsNoDeployment);
   const current = allocations.filter(({ jobVersion }) => jobVersion === version);
-  // A system deployment runs until its progress deadline, and each evaluation meanwhile replaces more good allocations.
-  if (isSystem)
-    return deployment !== "running" || current.some((one) => one.status === "failed" || one.wasHealthy === false);
-  // A group that the update does not change gets the new version in place, so each group is judged by itself.
-  const hasNoCanary = (name: string) => !current.some(({ group, isLive }) => group === name && isLive);
-  return deployment === undefined && canaryGroups.some(hasNoCanary);
+  if (!isUnderWay || current.some((one) => one.status === "failed" || one.wasHealthy === false)) return "stalled";
+  const outdatedGroups = new Set(
+    exposed.filter((one) => one.isLive && one.jobVersion < version).map(({ group }) => group),
+  );
+  const eachGroupHas = (test: (one: JobUpdate["allocations"][number]) => boolean) =>
+    [...outdatedGroups].every((group) => current.some((one) => one.group === group && one.isLive && test(one)));
+  if (!eachGroupHas(() => true)) return "stalled";
+  // A running deployment counts an allocation against `max_parallel` until its health is known.
+  const mayStayUnjudged = ({ clientId, status }: Allocation) =>
+    deployment === "running" || (oldClients.has(clientId) && status === "running");
+  return eachGroupHas((one) => one.wasHealthy ?? (one.ageMs >= START_MS && mayStayUnjudged(one)))
+    ? "harmless"
+    : "starting";
 }
 
 const groupUpdates = json.property(
@@ -80,12 +135,17 @@ const groupUpdates = json.property(
       name: json.at("Name", json.text),
       count: json.at("Count", json.count),
       canaries: json.at("Update.Canary", json.withDefault(json.count, 0)),
+      maxParallel: json.at("Update.MaxParallel", json.withDefault(json.count, 0)),
     }),
   ),
 );
 
 export function canaryGroupsOf(job: json.JsonObject): string[] {
   return groupUpdates.read(job).flatMap(({ name, count, canaries }) => (count > 0 && canaries > 0 ? name : []));
+}
+
+export function wantsDeployments(job: json.JsonObject): boolean {
+  return groupUpdates.read(job).some(({ maxParallel }) => maxParallel > 0);
 }
 
 /** Returns each job that holds any of these clients, with those that it holds. */
@@ -99,7 +159,7 @@ export function heldIds(holds: readonly Hold[]): Set<string> {
   return new Set(holds.flatMap(({ clients }) => clients.map(({ id }) => id)));
 }
 
-function reaches({ reach }: StuckJob, client: HoldableClient): boolean {
+export function reaches({ reach }: Pick<StuckJob, "reach">, client: Omit<HoldableClient, "name">): boolean {
   if ("clientIds" in reach) return reach.clientIds.has(client.id);
   return (reach.pool === "all" || reach.pool === client.pool) && allowsDatacenter(reach.datacenters, client.datacenter);
 }
@@ -109,13 +169,24 @@ export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string
   return `nomad job revert -namespace ${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
 }
 
+/** Returns the commands that end these holds. The others end by themselves. */
+export function revertCommands(holds: readonly Hold[]): string[] {
+  return holds.flatMap(({ job: { revertTo, ...name } }) =>
+    revertTo === undefined ? [] : revertCommand({ revertTo, ...name }),
+  );
+}
+
 /** Says why the clients stay as they are, and how to release them. */
 export function holdText(holds: readonly Hold[]): string {
   const jobs = `the ${holds.length === 1 ? "job" : "jobs"} ${someNames(holds.map(({ job }) => job.jobId))}`;
-  const reason = `IBRL does not change held clients, because Nomad would then resume the failed or rejected update of ${jobs}.`;
+  const reason = `IBRL does not change held clients, because Nomad could then resume the unfinished update of ${jobs}.`;
   return [reason, ...holds.map(releaseText)].join(" ");
 }
 
-export function releaseText({ job, clients }: Hold): string {
-  return `To release ${someNames(clients.map(({ name }) => name).sort())}, run \`${revertCommand(job)}\`.`;
+export function releaseText(hold: Hold): string {
+  const names = someNames(hold.clients.map(({ name }) => name).sort());
+  const [revert] = revertCommands([hold]);
+  return revert === undefined
+    ? `IBRL releases ${names} when a new allocation of ${hold.job.jobId} is healthy.`
+    : `To release ${names}, run \`${revert}\`.`;
 }

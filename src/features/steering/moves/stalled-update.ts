@@ -4,9 +4,9 @@ import type { DeployingGroups } from "../../../agents/nomad/steering/health.js";
 import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import {
   canaryGroupsOf,
+  lacksCanary,
   olderVersionRunning,
   revertCommand,
-  versionToRevertTo,
 } from "../../../agents/nomad/steering/stuck-job.js";
 import type { GroupObstacle } from "./stay-reason.js";
 
@@ -25,16 +25,17 @@ export function stalledUpdate(state: JobState, group: string): GroupObstacle | u
 }
 
 /**
- * Returns why the group stays until the job is reverted. A stop in any group would wake a stuck job. Another failed
- * update holds back only the groups that it has left half done, whose replacements would run the failed version.
+ * Returns why the group stays until the job is reverted. A stop in any group would wake a stuck job. While Nomad
+ * has the failed deployment of a rolling update, only the groups stay that it has left half done, because their
+ * replacements would run the failed version.
  */
-function failedUpdate({ job, allocations }: JobState, group: string): GroupObstacle | undefined {
+function failedUpdate({ job, allocations, deploying }: JobState, group: string): GroupObstacle | undefined {
   const { namespace, jobId, version, document } = job;
-  const canaryGroups = canaryGroupsOf(document);
-  const members = allocations.filter((one) => one.group === group);
-  const revertTo =
-    versionToRevertTo({ version, isSystem: false, canaryGroups, deployment: undefined, allocations }, () => true) ??
-    olderVersionRunning(members, version);
+  const isStuck = !deploying.hasFailed || lacksCanary(canaryGroupsOf(document), allocations, version);
+  const revertTo = olderVersionRunning(
+    allocations.filter((one) => isStuck || one.group === group),
+    version,
+  );
   return revertTo === undefined
     ? undefined
     : { code: "update-failed", revert: revertCommand({ namespace, jobId, revertTo }) };

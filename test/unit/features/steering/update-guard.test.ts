@@ -30,7 +30,7 @@ describe("UpdateGuard: ranks", () => {
     expect(statusOf(keeper)).toMatchObject({
       isHeld: true,
       problem:
-        "IBRL does not change held clients, because Nomad would then resume the failed or rejected update of the " +
+        "IBRL does not change held clients, because Nomad could then resume the unfinished update of the " +
         "job logs. To release node-1, node-2, node-3, node-4 and node-5, run `nomad job revert -namespace ops logs 4`.",
     });
     cluster.stuckJobs = [];

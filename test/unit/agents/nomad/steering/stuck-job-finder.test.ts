@@ -1,4 +1,4 @@
-/** Tests which requests the finder makes, with scripted responses. The long suite `rank-writes` runs it on Nomad. */
+/** Tests which requests the finder makes, with scripted responses. job-histories.test.ts runs it on Nomad. */
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { stuckJobFinder } from "../../../../../src/agents/nomad/steering/stuck-job-finder.js";
 
@@ -9,7 +9,18 @@ const allocation = (NodeID: string, JobVersion: number, ClientStatus = "running"
   NodeID,
   JobVersion,
   ClientStatus,
+  CreateTime: 0,
   DesiredStatus: ClientStatus === "running" ? "run" : "stop",
+});
+
+const client = (ID: string, fields: object) => ({
+  ID,
+  Status: "ready",
+  SchedulingEligibility: "eligible",
+  Datacenter: "eu-1",
+  NodePool: "edge",
+  Version: "1.11.3",
+  ...fields,
 });
 
 const listOf = (Type: string, { JobModifyIndex = 70, ModifyIndex = 80 } = {}) => [
@@ -22,13 +33,15 @@ function nomadWith(Type: string, { Canary = 1, serverVersion = "1.11.3" } = {}) 
     "/v1/job/web": {
       Type,
       Version: 3,
+      JobModifyIndex: 70,
       NodePool: "edge",
       Datacenters: ["eu-*"],
-      TaskGroups: [{ Name: "web", Count: 1, Update: { Canary } }],
+      TaskGroups: [{ Name: "web", Count: 1, Update: { Canary, MaxParallel: 1 } }],
     },
     "/v1/job/web/allocations": [allocation("a", 2), allocation("b", 3, "complete")],
     "/v1/job/web/deployment": null,
     "/v1/nodes": [],
+    "/v1/evaluations": [],
   };
   const paths: string[] = [];
   const token = { readsAll: true };
@@ -38,6 +51,7 @@ function nomadWith(Type: string, { Canary = 1, serverVersion = "1.11.3" } = {}) 
       if (responses[path] === undefined) throw new NomadError("not-found", "job", "job not found");
       return decode(responses[path]);
     },
+    nowMs: () => 600_000,
     serverVersions: async () => [serverVersion],
     requireAllNamespaces: async () => {
       if (!token.readsAll) throw new NomadError("permission", "jobs", "Permission denied");
@@ -62,6 +76,7 @@ describe("stuckJobFinder", () => {
     [2, "successful", 1],
   ])("with a system deployment of version %d that is %s, finds %d", async (JobVersion, Status, count) => {
     const { find, responses } = nomadWith("system");
+    responses["/v1/job/web/allocations"] = [allocation("a", 2), allocation("b", 3)];
     responses["/v1/job/web/deployment"] = { JobVersion, Status };
     expect(await find()).toHaveLength(count);
   });
@@ -72,33 +87,72 @@ describe("stuckJobFinder", () => {
     expect(paths).toEqual(["/v1/jobs"]);
   });
 
-  test("ignores an old allocation on a client that is not ready", async () => {
-    const { find, responses } = nomadWith("service");
-    responses["/v1/nodes"] = [{ ID: "a" }];
-    expect(await find()).toEqual([]);
+  test.each([
+    ["service", { Status: "down" }, 0],
+    ["system", { Status: "down" }, 0],
+    ["system", { Drain: true }, 0],
+    ["system", { SchedulingEligibility: "ineligible" }, 1],
+  ])("for an old allocation of a %s job on a client with %j, finds %d", async (type, fields, count) => {
+    const { find, responses } = nomadWith(type);
+    responses["/v1/nodes"] = [client("a", fields)];
+    expect(await find()).toHaveLength(count);
+  });
+
+  test.each([
+    ["eu-1", 0],
+    ["us-1", 1],
+  ])("for a system job without a deployment, beside an old client in %s, finds %d", async (Datacenter, count) => {
+    const { find, responses } = nomadWith("system");
+    responses["/v1/job/web/allocations"] = [allocation("a", 2), allocation("b", 3)];
+    responses["/v1/nodes"] = [client("b", { Version: "1.10.5", Datacenter })];
+    expect(await find()).toHaveLength(count);
   });
 
   test("reads a job that cannot become stuck only once for each revision", async () => {
     const { find, paths, responses } = nomadWith("service", { Canary: 0 });
+    responses["/v1/job/web/allocations"] = [allocation("a", 2, "lost"), allocation("b", 3)];
     await find();
     await find();
     responses["/v1/jobs"] = listOf("service", { JobModifyIndex: 71 });
     await find();
-    expect(paths).toEqual(["/v1/jobs", "/v1/job/web", "/v1/jobs", "/v1/jobs", "/v1/job/web"]);
+    expect(paths.filter((path) => ["/v1/jobs", "/v1/job/web"].includes(path))).toEqual([
+      "/v1/jobs",
+      "/v1/job/web",
+      "/v1/jobs",
+      "/v1/jobs",
+      "/v1/job/web",
+    ]);
   });
 
-  test.each([[{ JobModifyIndex: 71 }], [{ ModifyIndex: 81 }]])(
-    "reads a stuck system job again only after the change %j",
-    async (change) => {
-      const { find, paths, responses } = nomadWith("system");
-      await find();
-      paths.length = 0;
-      expect([await find(), paths]).toMatchObject([[WEB], ["/v1/jobs"]]);
-      responses["/v1/job/web/allocations"] = [allocation("a", 3)];
-      responses["/v1/jobs"] = listOf("system", change);
-      expect(await find()).toEqual([]);
-    },
-  );
+  test.each([
+    ["/v1/jobs", listOf("system", { JobModifyIndex: 71 })],
+    ["/v1/jobs", listOf("system", { ModifyIndex: 81 })],
+    ["/v1/job/web/deployment", { JobVersion: 3, Status: "running" }],
+  ])("lists a failed system job's allocations again only after a change of %s (case %#)", async (path, changed) => {
+    const { find, responses } = nomadWith("system");
+    await find();
+    responses["/v1/job/web/allocations"] = [allocation("a", 3)];
+    expect(await find()).toMatchObject([WEB]);
+    responses[path] = changed;
+    expect(await find()).toEqual([]);
+  });
+
+  test("neither advises a revert nor remembers a hold while an update in place waits for the scheduler", async () => {
+    const { find, responses } = nomadWith("system");
+    responses["/v1/evaluations"] = [{ Namespace: "shop", JobID: "web", TriggeredBy: "job-register" }];
+    expect(await find()).toMatchObject([{ jobId: "web", revertTo: undefined }]);
+    responses["/v1/evaluations"] = [];
+    responses["/v1/job/web/allocations"] = [allocation("a", 3)];
+    expect(await find()).toEqual([]);
+  });
+
+  test("notices that Nomad has collected the failed deployment of a rolling update", async () => {
+    const { find, responses } = nomadWith("service", { Canary: 0 });
+    responses["/v1/job/web/deployment"] = { JobVersion: 3, Status: "failed" };
+    expect(await find()).toEqual([]);
+    responses["/v1/job/web/deployment"] = null;
+    expect(await find()).toMatchObject([WEB]);
+  });
 
   test("notices that a deployment has failed since the last check", async () => {
     const { find, responses } = nomadWith("service");

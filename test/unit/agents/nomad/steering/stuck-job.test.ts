@@ -1,48 +1,98 @@
 import {
   holdsOn,
   type JobUpdate,
+  judgeUpdate,
+  releaseText,
   revertCommand,
-  versionToRevertTo,
 } from "../../../../../src/agents/nomad/steering/stuck-job.js";
 
 type Allocation = JobUpdate["allocations"][number];
 
 function allocation(jobVersion: number, given: Partial<Allocation> = {}): Allocation {
-  return { jobVersion, clientId: "a", group: "web", status: "running", isLive: true, ...given };
+  return { jobVersion, clientId: "a", group: "web", status: "running", isLive: true, ageMs: 5_000, ...given };
 }
 
 const FAILED = { status: "failed", isLive: false };
 const STOPPED = { status: "complete", isLive: false };
-const SYSTEM = { version: 5, isSystem: true, canaryGroups: [], deployment: undefined } as const;
+const HEALTHY = { wasHealthy: true };
+const LASTING = { ageMs: 90_000 };
+const SYSTEM = {
+  version: 5,
+  isSystem: true,
+  canaryGroups: [],
+  wantsDeployments: true,
+  isEvaluated: true,
+  deployment: undefined,
+} as const;
 const SERVICE = { ...SYSTEM, isSystem: false, canaryGroups: ["web"] } as const;
-const revertOf = (update: JobUpdate) => versionToRevertTo(update, (id) => id !== "down");
 
-describe("versionToRevertTo", () => {
+/** Returns the version to revert to, "waits" for a hold without that advice, or undefined if there is no hold. */
+function revertOf(update: JobUpdate, oldClients: string[] = []) {
+  const verdict = judgeUpdate(update, { skipped: new Set(["down"]), old: new Set(oldClients) });
+  return verdict && (verdict.revertTo ?? "waits");
+}
+
+describe("judgeUpdate", () => {
   test.each([
-    ["has ended, or was collected", undefined, [], 3],
-    ["is paused", "paused", [allocation(5)], 3],
-    ["runs, with a failed allocation", "running", [allocation(5, FAILED)], 3],
+    ["was collected", undefined, [allocation(5, HEALTHY)], 3],
+    ["was rejected", "failed", [allocation(5, HEALTHY)], 3],
+    ["is paused", "paused", [allocation(5, HEALTHY)], 3],
+    ["runs, but has placed nothing", "running", [], 3],
+    ["runs, but has placed only another group", "running", [allocation(5, { ...HEALTHY, group: "cache" })], 3],
+    ["runs, with a failed allocation", "running", [allocation(5, HEALTHY), allocation(5, FAILED)], 3],
     ["runs, with an unhealthy allocation", "running", [allocation(5, { wasHealthy: false })], 3],
-    ["runs, with an allocation that is starting", "running", [allocation(5)], undefined],
-    ["runs, and only an earlier update has failed", "running", [allocation(4, FAILED), allocation(5)], undefined],
+    ["runs, with an allocation that is starting", "running", [allocation(5)], "waits"],
+    ["runs, with an allocation that is slow to become healthy", "running", [allocation(5, LASTING)], undefined],
+    [
+      "runs, and only an earlier update has failed",
+      "running",
+      [allocation(4, FAILED), allocation(5, HEALTHY)],
+      undefined,
+    ],
   ] as const)("judges a half-updated system job whose deployment %s", (_, deployment, others, expected) => {
     expect(revertOf({ ...SYSTEM, deployment, allocations: [allocation(3), ...others] })).toBe(expected);
   });
 
   test.each([
-    ["was rejected", undefined, allocation(5, STOPPED), 3],
+    ["is healthy", HEALTHY, undefined],
+    ["has failed", FAILED, 3],
+    ["is not judged yet", LASTING, "waits"],
+    ["has just started on the old client", { clientId: "legacy" }, "waits"],
+    ["keeps running on the old client", { ...LASTING, clientId: "legacy" }, undefined],
+  ])(
+    "judges a system job that gets no deployment beside an old client, if its new allocation %s",
+    (_, given, expected) => {
+      expect(revertOf({ ...SYSTEM, allocations: [allocation(3), allocation(5, given)] }, ["legacy"])).toBe(expected);
+    },
+  );
+
+  test("lets Nomad finish a good system update with max_parallel = 0", () => {
+    const allocations = [allocation(3), allocation(5, HEALTHY)];
+    expect(revertOf({ ...SYSTEM, wantsDeployments: false, allocations })).toBeUndefined();
+  });
+
+  test("advises no revert of a version that the scheduler has not seen", () => {
+    const submitted = { isEvaluated: false, allocations: [allocation(3)] };
+    expect([revertOf({ ...SYSTEM, ...submitted }), revertOf({ ...SERVICE, ...submitted })]).toEqual([
+      "waits",
+      undefined,
+    ]);
+  });
+
+  test.each([
+    ["was rejected", "failed", allocation(5, STOPPED), 3],
     ["has failed", undefined, allocation(5, FAILED), 3],
     ["has failed, while the deployment runs", "running", allocation(5, FAILED), undefined],
     ["has failed, while the deployment is paused", "paused", allocation(5, FAILED), undefined],
-    ["was promoted", undefined, allocation(5), undefined],
-    ["is gone, while another group has the new version", undefined, allocation(5, { group: "cache" }), 3],
+    ["was promoted", "failed", allocation(5), undefined],
+    ["is gone, while another group has the new version", "failed", allocation(5, { group: "cache" }), 3],
   ] as const)("judges a service whose canary %s", (_, deployment, other, expected) => {
     expect(revertOf({ ...SERVICE, deployment, allocations: [allocation(3), other] })).toBe(expected);
   });
 
-  test("finds no fault with a service without canaries, of which Nomad retries only the failed allocation", () => {
-    const allocations = [allocation(3), allocation(5, FAILED)];
-    expect(revertOf({ ...SERVICE, canaryGroups: [], allocations })).toBeUndefined();
+  test("trusts a failed rolling update of a service only while Nomad has its deployment", () => {
+    const rolling = { ...SERVICE, canaryGroups: [], allocations: [allocation(3), allocation(5, FAILED)] };
+    expect([revertOf({ ...rolling, deployment: "failed" }), revertOf(rolling)]).toEqual([undefined, 3]);
   });
 
   test.each([[STOPPED], [FAILED], [{ status: "pending" }], [{ clientId: "down" }]])(
@@ -75,6 +125,16 @@ describe("holdsOn", () => {
     const job = { namespace: "ops", jobId: "logs", revertTo: 0, reach };
     const clients = [{ id: "a", name: "host-a", pool: "edge", datacenter: "eu-1" }];
     expect(holdsOn(clients, [job])).toEqual(expected ? [{ job, clients }] : []);
+  });
+});
+
+describe("releaseText", () => {
+  test.each([
+    [6, "To release host-a, run `nomad job revert -namespace ops logs 6`."],
+    [undefined, "IBRL releases host-a when a new allocation of logs is healthy."],
+  ])("with the version %p to revert to", (revertTo, text) => {
+    const job = { namespace: "ops", jobId: "logs", revertTo, reach: { clientIds: new Set(["a"]) } };
+    expect(releaseText({ job, clients: [{ id: "a", name: "host-a", pool: "edge", datacenter: "eu-1" }] })).toBe(text);
   });
 });
 

@@ -183,6 +183,14 @@ describe("a job whose update has failed", () => {
     },
   );
 
+  test("stops nothing once Nomad has collected the failed deployment of another group", async () => {
+    const prepare = (model: EligibilityModel) => {
+      halfUpdated({ Canary: 0 }).prepare(model);
+      delete model.jobs.get("cart")!.deployment;
+    };
+    expect(await outcome({ prepare })).toMatch(REVERT);
+  });
+
   test("moves a group while only another one is being deployed, or has failed without canaries", async () => {
     expect(await outcome(halfUpdated({ Canary: 1 }, "running"))).toBe("moves");
     expect(await outcome(halfUpdated({ Canary: 0 }))).toBe("moves");
