@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Workload } from "../../src/beacon/records/record.js";
 import { CLIENT_RESOURCES, filler, type JobKind } from "./jobs.js";
-import { goNow, type NomadRpc } from "./nomad-rpc.js";
+import { goNow, type NomadRpc } from "../../test/harness/nomad-rpc.js";
 import type { ServerApi } from "./servers.js";
 
 const HEALTHY_AFTER_MS = 10_000;

@@ -5,7 +5,7 @@ import { waitFor } from "../../src/dev/agents/readiness.js";
 import { type Allocation, ImitatedClient } from "./client.js";
 import type { Imitations } from "./counting-proxy.js";
 import { batchJob, type JobKind } from "./jobs.js";
-import { connectRpc, type NomadRpc } from "./nomad-rpc.js";
+import { connectRpc, type NomadRpc } from "../../test/harness/nomad-rpc.js";
 import { pinKey, publishRecords } from "./records.js";
 import type { ServerName, Servers } from "./servers.js";
 

@@ -10,8 +10,8 @@ const SECONDS_FROM_YEAR_1_TO_1970 = 62_135_596_800;
 export type NomadRpc = (method: string, request: object) => Promise<void>;
 
 /** The connection serves one call at a time. */
-export function connectRpc(host: string): NomadRpc {
-  const socket = connect({ host, port: RPC_PORT, noDelay: true }).on("error", () => {});
+export function connectRpc(host: string, port = RPC_PORT): NomadRpc {
+  const socket = connect({ host, port, noDelay: true }).on("error", () => {});
   socket.write(Uint8Array.of(PLAIN_RPC));
   const responses = decodeMultiStream(socket);
   let idle = Promise.resolve();
@@ -29,11 +29,11 @@ export function connectRpc(host: string): NomadRpc {
   };
 }
 
-/** Returns the present in the form of Go's Time.MarshalBinary(): a version, seconds, nanoseconds, and -1 for UTC. */
-export function goNow(): Buffer {
+/** Returns the present, plus the offset, in the form of Go's Time.MarshalBinary(): a version, seconds, nanoseconds, and -1 for UTC. */
+export function goNow(offsetMs = 0): Buffer {
   const bytes = Buffer.alloc(15);
   bytes.writeUInt8(1, 0);
-  bytes.writeBigInt64BE(BigInt(Math.floor(Date.now() / 1_000) + SECONDS_FROM_YEAR_1_TO_1970), 1);
+  bytes.writeBigInt64BE(BigInt(Math.floor((Date.now() + offsetMs) / 1_000) + SECONDS_FROM_YEAR_1_TO_1970), 1);
   bytes.writeInt16BE(-1, 13);
   return bytes;
 }

@@ -1,0 +1,215 @@
+/** Plays one history on a real Nomad server. The job has a datacenter of its own, with four imitated clients. */
+import type { NomadRpc } from "../nomad-rpc.js";
+import type { HistoryEvent, JobHistory, Outcome } from "./generate.js";
+import { type Allocation, ImitatedClient, isAwaitingHealth } from "./imitated-client.js";
+
+/** Sends a GET below /v1/, or a PUT if there is a body. */
+export type NomadApi = <T>(path: string, body?: object) => Promise<T>;
+
+interface Release {
+  outcome: Outcome;
+  isRejected: boolean;
+}
+
+interface Job {
+  Version: number;
+  Priority: number;
+  TaskGroups: { Count: number; Tasks: { Env: { RELEASE: string } | null }[] }[];
+}
+
+const CLIENTS = 4;
+const SECOND_NS = 1e9;
+/** No timer of this length ends during a test. */
+const HOUR_NS = 3_600 * SECOND_NS;
+const FIRST_RELEASE: Release = { outcome: "works", isRejected: false };
+
+const releaseNumberOf = ({ TaskGroups }: Job) => Number(TaskGroups[0]?.Tasks[0]?.Env?.RELEASE);
+const isGood = ({ outcome, isRejected }: Release) => !isRejected && (outcome === "works" || outcome === "is slow");
+const isRunning = (one: Allocation) => one.DesiredStatus === "run" && one.ClientStatus === "running";
+
+export class PlayedJob {
+  readonly id: string;
+  readonly clients: readonly ImitatedClient[];
+  allocations: readonly Allocation[] = [];
+  readonly #releases = [FIRST_RELEASE];
+  /** A revert and a change in place give the same release a new version. */
+  readonly #releaseByVersion = new Map<number, Release>();
+  #wasInterrupted = false;
+  /** The IDs of the allocations whose health deadline or `min_healthy_time` has passed. */
+  #aged = new Set<string>();
+
+  constructor(
+    readonly history: JobHistory,
+    private readonly api: NomadApi,
+    dial: () => NomadRpc,
+  ) {
+    this.id = history.name;
+    const isOld = (index: number) => history.shape.hasOldClient && index === CLIENTS - 1;
+    this.clients = Array.from(
+      { length: CLIENTS },
+      (_, i) => new ImitatedClient(`node-${i}`, this.id, isOld(i), dial()),
+    );
+  }
+
+  get haveAllUpdatesSucceeded(): boolean {
+    return !this.#wasInterrupted && this.#releases.every(isGood);
+  }
+
+  get getsNoDeployments(): boolean {
+    return this.history.shape.maxParallel === 0 || this.history.shape.hasOldClient;
+  }
+
+  /** Without a deployment, nothing tells a slow release from one that hangs until a client has judged it. */
+  get isOutcomeOpen(): boolean {
+    const isJudged = ({ NodeID }: Allocation) => !this.#clientOf(NodeID).isOld;
+    return this.getsNoDeployments && this.allocations.some((one) => isAwaitingHealth(one) && isJudged(one));
+  }
+
+  async start(): Promise<void> {
+    await Promise.all(this.clients.map((client) => client.join()));
+    await this.api("jobs", { Job: this.#job(0) });
+    if (this.history.events.some((event) => typeof event === "string" && event.startsWith("drain")))
+      await this.api("jobs", { Job: this.#batchJob() });
+  }
+
+  async apply(event: HistoryEvent): Promise<void> {
+    const { id, api } = this;
+    const job = await api<Job>(`job/${id}`);
+    const drained = `node/${this.clients[0]?.id}/drain`;
+    if (typeof event === "object") {
+      const number = this.#releases.push({ outcome: event.update, isRejected: false }) - 1;
+      return api("jobs", { Job: this.#job(number) });
+    }
+    switch (event) {
+      case "update in place":
+        return api("jobs", { Job: { ...job, Stable: false, Priority: job.Priority + 1 } });
+      case "scale":
+        if (this.history.shape.type === "system") return;
+        return this.#attempt(`job/${id}/scale`, {
+          Target: { Group: "web" },
+          Count: (job.TaskGroups[0]?.Count ?? 0) + 1,
+        });
+      case "revert":
+        return this.#attempt(`job/${id}/revert`, { JobID: id, JobVersion: 0 });
+      case "time passes":
+        this.#aged = new Set(this.allocations.map(({ ID }) => ID));
+        return;
+      case "drain":
+      case "drain, but keep system jobs":
+        return api(drained, { DrainSpec: { Deadline: HOUR_NS, IgnoreSystemJobs: event !== "drain" } });
+      case "drain ends":
+        return this.#attempt("jobs", { Job: { ...this.#batchJob(), Stop: true } });
+      case "make eligible":
+        return api(drained, { DrainSpec: null, MarkEligible: true });
+      default:
+        return this.#changeDeployment(event, job);
+    }
+  }
+
+  /** Lets the clients react to the job's allocations, and to those of its batch job. */
+  async tend(all: readonly Allocation[]): Promise<void> {
+    this.allocations = all.filter(({ JobID }) => JobID === this.id);
+    const ofBatchJob = all.filter(({ JobID }) => JobID === this.#batchJob().ID);
+    for (const one of ofBatchJob) await this.#clientOf(one.NodeID).tend(one, "is slow", false);
+    const tendOne = async (one: Allocation) => {
+      const client = this.#clientOf(one.NodeID);
+      let { outcome } = await this.#releaseOf(one);
+      if (outcome === "crashes on most clients") outcome = client === this.clients[1] ? "works" : "crashes";
+      await client.tend(one, outcome, this.#aged.has(one.ID));
+    };
+    await Promise.all(this.allocations.map(tendOne));
+  }
+
+  /**
+   * Returns the harm that lies between `before` and the present. If Nomad has made no deployment, it leaves a good update
+   * half done until the next evaluation, whatever causes that. To continue such an update is no harm.
+   */
+  async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
+    const now = await this.api<Allocation[]>(`job/${this.id}/allocations`);
+    const job = await this.api<Job>(`job/${this.id}`);
+    const release = this.#releases[releaseNumberOf(job)] as Release;
+    const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
+    const mayStop = this.getsNoDeployments && isGood(release) ? outdated : [];
+    const stopped = before.filter(
+      (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",
+    );
+    if (stopped.length > 0)
+      return `stops ${stopped.length} of version ${stopped[0]?.JobVersion}, with version ${job.Version} current`;
+    const started = now.filter((one) => one.JobVersion === job.Version && before.every(({ ID }) => ID !== one.ID));
+    const isUnwanted = release.isRejected || (!isGood(release) && outdated.length > 0);
+    return started.length > 0 && isUnwanted ? `starts ${started.length} of version ${job.Version}` : undefined;
+  }
+
+  async #changeDeployment(event: "reject" | "pause" | "resume" | "promote", job: Job): Promise<void> {
+    const deployment = await this.api<{ ID: string; Status: string } | null>(`job/${this.id}/deployment`);
+    if (deployment?.Status !== "running" && deployment?.Status !== "paused") return;
+    const DeploymentID = deployment.ID;
+    if (event === "promote") return this.#attempt(`deployment/promote/${DeploymentID}`, { DeploymentID, All: true });
+    if (event === "reject") {
+      const number = releaseNumberOf(job);
+      // An operator can also reject a change in place, which does not make the first release a bad one.
+      if (number > 0) (this.#releases[number] as Release).isRejected = true;
+      else this.#wasInterrupted = true;
+      return this.#attempt(`deployment/fail/${DeploymentID}`, { DeploymentID });
+    }
+    this.#wasInterrupted ||= event === "pause";
+    return this.#attempt(`deployment/pause/${DeploymentID}`, { DeploymentID, Pause: event === "pause" });
+  }
+
+  /** The generator does not know the job's state, so Nomad refuses some events, such as the promotion of a failed canary. */
+  async #attempt(path: string, body: object): Promise<void> {
+    await this.api(path, body).catch(() => {});
+  }
+
+  async #releaseOf({ ID, JobVersion, TaskGroup }: Allocation): Promise<Release> {
+    if (TaskGroup !== "web") return FIRST_RELEASE;
+    if (!this.#releaseByVersion.has(JobVersion)) {
+      const { Job } = await this.api<{ Job: Job }>(`allocation/${ID}`);
+      this.#releaseByVersion.set(Job.Version, this.#releases[releaseNumberOf(Job)] as Release);
+    }
+    // The allocation can have got a later version in place since it was listed.
+    return this.#releaseByVersion.get(JobVersion) ?? { outcome: "is slow", isRejected: false };
+  }
+
+  #clientOf(id: string): ImitatedClient {
+    return this.clients.find((client) => client.id === id) as ImitatedClient;
+  }
+
+  #job(release: number) {
+    const { type, hasSecondGroup, maxParallel, hasCanaries, autoReverts, ...shape } = this.history.shape;
+    const isSystem = type === "system";
+    const Update = {
+      MaxParallel: maxParallel,
+      // A system job's canaries are a percentage.
+      Canary: hasCanaries ? (isSystem ? 25 : 1) : 0,
+      AutoRevert: autoReverts,
+      ProgressDeadline: shape.hasProgressDeadline ? HOUR_NS : 0,
+    };
+    const ReschedulePolicy = shape.hasLimitedRescheduling
+      ? { Unlimited: false, Attempts: 2, Interval: 24 * HOUR_NS, Delay: 5 * SECOND_NS, DelayFunction: "constant" }
+      : { Unlimited: true, Delay: HOUR_NS, MaxDelay: HOUR_NS };
+    const group = (Name: string, number: number) => ({
+      Name,
+      Update,
+      Tasks: [{ Name: "main", Driver: "exec", Env: { RELEASE: String(number) } }],
+      ...(!isSystem && { Count: 3, ReschedulePolicy }),
+      ...(this.#releases[number]?.outcome === "fits nowhere" && { Constraints: [onClient("no-such-node")] }),
+    });
+    const TaskGroups = [group("web", release), ...(hasSecondGroup ? [group("cache", 0)] : [])];
+    return { ID: this.id, Type: type, Datacenters: [this.id], TaskGroups };
+  }
+
+  /** A drain lasts until the client's batch jobs have ended. */
+  #batchJob() {
+    const TaskGroups = [{ Name: "backup", Tasks: [{ Name: "main", Driver: "exec" }] }];
+    return {
+      ID: `${this.id}-backup`,
+      Type: "batch",
+      Datacenters: [this.id],
+      Constraints: [onClient("node-0")],
+      TaskGroups,
+    };
+  }
+}
+
+const onClient = (RTarget: string) => ({ LTarget: "${node.unique.name}", Operand: "=", RTarget });
