@@ -8,7 +8,7 @@ import { nanosAsMs } from "../decode.js";
 import { type JobName, jobKey, jobNameFields, toJobName } from "../job-name.js";
 import type { NomadUserJobs } from "../user-jobs.js";
 import { decodeGroupAllocation } from "./allocations.js";
-import { isDraining, listedClientFields } from "./clients.js";
+import { listedClientFields } from "./clients.js";
 import { isActiveDeployment } from "./health.js";
 import {
   canaryGroupsOf,
@@ -47,13 +47,14 @@ export function stuckJobFinder(deps: StuckJobFinderDeps): FindStuckJobs {
   const failedSystemJobs = new Map<string, { state: string; job: StuckJob }>();
 
   const readClients = async (reach: StuckJob["reach"], options: NomadCallOptions): Promise<UnusualClients> => {
-    const isService = "clientIds" in reach;
-    const call = isService ? { ...NODE_LIST, query: { filter: 'Status != "ready"' } } : NODE_LIST;
-    const clients = (await send(call, clientList.read, options)).filter((client) => reaches({ reach }, client));
+    // Only a system job is affected by the versions of the ready clients.
+    const query = "clientIds" in reach ? { filter: 'Status != "ready"' } : {};
+    const clients = (await send({ ...NODE_LIST, query }, clientList.read, options)).filter((client) =>
+      reaches({ reach }, client),
+    );
     const idsOf = (some: typeof clients) => new Set(some.map(({ id }) => id));
-    if (isService) return { ...NO_UNUSUAL_CLIENTS, skipped: idsOf(clients) };
     return {
-      skipped: idsOf(clients.filter((client) => !client.isReady || client.isDraining)),
+      unready: idsOf(clients.filter(({ isReady }) => !isReady)),
       old: idsOf(clients.filter(({ isReady, version }) => isReady && !nomadHas("systemDeployments", version))),
     };
   };
@@ -123,9 +124,7 @@ const listedJob = json.object({
 const jobs = json.array(listedJob);
 const revisionKey = (job: ListedJob) => `${jobKey(job)}${job.index}`;
 
-const clientList = json.array(
-  json.object({ ...listedClientFields, isDraining: json.at("", isDraining), version: json.at("Version", json.string) }),
-);
+const clientList = json.array(json.object({ ...listedClientFields, version: json.at("Version", json.string) }));
 
 const updatedJob = json.object({
   isSystem,

@@ -32,13 +32,13 @@ export interface JobUpdate {
 
 /** The clients that the job can use, as far as they differ from the usual. */
 export interface UnusualClients {
-  /** An evaluation leaves the allocations on these clients alone. */
-  skipped: ReadonlySet<string>;
+  /** An evaluation cannot replace the allocations on these clients. */
+  unready: ReadonlySet<string>;
   /** These clients are too old to judge a system job's health, so Nomad makes no deployment for that job. */
   old: ReadonlySet<string>;
 }
 
-export const NO_UNUSUAL_CLIENTS: UnusualClients = { skipped: new Set(), old: new Set() };
+export const NO_UNUSUAL_CLIENTS: UnusualClients = { unready: new Set(), old: new Set() };
 
 export interface JobRevert extends JobName {
   revertTo: number;
@@ -66,7 +66,7 @@ export interface Hold {
 
 /** Returns undefined if an evaluation of the job is harmless. */
 export function judgeUpdate(update: JobUpdate, clients: UnusualClients): Pick<StuckJob, "revertTo"> | undefined {
-  const exposed = update.allocations.filter(({ clientId }) => !clients.skipped.has(clientId));
+  const exposed = update.allocations.filter(({ clientId }) => !clients.unready.has(clientId));
   const olderVersion = olderVersionRunning(exposed, update.version);
   if (olderVersion === undefined) return undefined;
   const state = update.isSystem ? systemState(update, exposed, clients.old) : serviceState(update);

@@ -90,7 +90,7 @@ describe("stuckJobFinder", () => {
   test.each([
     ["service", { Status: "down" }, 0],
     ["system", { Status: "down" }, 0],
-    ["system", { Drain: true }, 0],
+    ["system", { Drain: true }, 1],
     ["system", { SchedulingEligibility: "ineligible" }, 1],
   ])("for an old allocation of a %s job on a client with %j, finds %d", async (type, fields, count) => {
     const { find, responses } = nomadWith(type);

@@ -28,7 +28,7 @@ const SERVICE = { ...SYSTEM, isSystem: false, canaryGroups: ["web"] } as const;
 
 /** Returns the version to revert to, "waits" for a hold without that advice, or undefined if there is no hold. */
 function revertOf(update: JobUpdate, oldClients: string[] = []) {
-  const verdict = judgeUpdate(update, { skipped: new Set(["down"]), old: new Set(oldClients) });
+  const verdict = judgeUpdate(update, { unready: new Set(["down"]), old: new Set(oldClients) });
   return verdict && (verdict.revertTo ?? "waits");
 }
 
