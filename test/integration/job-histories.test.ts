@@ -8,12 +8,8 @@ testUnless(whyNoNewerNomad)(
   "stuckJobs: no write to a client that is not held does harm, and a job whose updates succeed holds none",
   async () => {
     const generated = Array.from({ length: 15 }, (_, seed) => generateHistory(seed, 3));
-    const { writes, harms, needlessHolds } = await playHistories([
-      ...HARMFUL_HISTORIES,
-      ...HEALTHY_HISTORIES,
-      ...generated,
-    ]);
-    expect({ harms, needlessHolds }).toEqual({ harms: new Map(), needlessHolds: new Map() });
+    const { writes, ...faults } = await playHistories([...HARMFUL_HISTORIES, ...HEALTHY_HISTORIES, ...generated]);
+    expect(faults).toEqual({ harms: new Map(), needlessHolds: new Map(), needlessReverts: new Map() });
     expect(writes).toBeGreaterThan(100);
   },
   240_000,

@@ -7,13 +7,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connectNomad } from "../../../src/agents/nomad/connect.js";
 import { type NomadSettings, nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import { heldIds, holdsOn, type StuckJob } from "../../../src/agents/nomad/steering/stuck-job.js";
-import { localEnvironment } from "../built-cli.js";
-import { startTestCluster, stopTestCluster } from "../cluster.js";
-import { newerNomad } from "../job-lab.js";
-import { connectRpc } from "../nomad-rpc.js";
 import type { JobHistory } from "./generate.js";
 import type { Allocation } from "./imitated-client.js";
-import { type NomadApi, PlayedJob } from "./played-job.js";
+import { type NomadApi, withLoneServer } from "./lone-server.js";
+import { PlayedJob } from "./played-job.js";
 
 export interface Findings {
   writes: number;
@@ -38,46 +35,18 @@ const POLL_MS = 100;
 const QUIET_POLLS = 14;
 
 /** Pass the `connectNomad` of a release to test that one. */
-export async function playHistories(
-  histories: readonly JobHistory[],
-  connect: Connect = connectNomad,
-): Promise<Findings> {
-  // The imitated clients send no heartbeats, and the deployment watchers of all jobs share one limit.
-  const server = { heartbeat_grace: "24h", enable_event_broker: false, deploy_query_rate_limit: 10_000 };
-  const limits = { http_max_conns_per_client: 0, rpc_max_conns_per_client: 0 };
-  const env = { ...localEnvironment(), NOMAD_BIN: (await newerNomad()).path };
-  const cluster = await startTestCluster({
-    nodes: 1,
-    sidecars: false,
-    nomad: true,
-    nomadConfig: () => ({ server, limits }),
-    env,
-  });
-  try {
-    const [node] = cluster.nodes;
-    if (!node?.nomad) throw new Error("The cluster has no Nomad.");
-    const api = apiAt(node.nomad.httpUrl);
-    const dial = () => connectRpc(node.address, node.ports.nomadRpc);
-    const jobs = histories.map((history) => new PlayedJob(history, api, dial));
+export function playHistories(histories: readonly JobHistory[], connect: Connect = connectNomad): Promise<Findings> {
+  return withLoneServer((server) => {
+    const jobs = histories.map((history) => new PlayedJob(history, server));
     const clock = { aheadMs: 0 };
-    const settings = nomadSettingsFrom({ NOMAD_ADDR: node.nomad.httpUrl });
+    const settings = nomadSettingsFrom({ NOMAD_ADDR: server.url });
     const { stuckJobs } = connect(settings, { timeoutMs: 60_000, nowMs: () => Date.now() + clock.aheadMs });
-    return await new Trial(api, jobs, (aheadMs) => {
+    const stuckJobsAfter = (aheadMs: number) => {
       clock.aheadMs = aheadMs;
       return stuckJobs();
-    }).run();
-  } finally {
-    await stopTestCluster(cluster);
-  }
-}
-
-function apiAt(url: string): NomadApi {
-  return async <T>(path: string, body?: object) => {
-    const response = await fetch(`${url}/v1/${path}`, body && { method: "PUT", body: JSON.stringify(body) });
-    const text = await response.text();
-    if (!response.ok) throw new Error(`${path}: ${text}`);
-    return JSON.parse(text || "null") as T;
-  };
+    };
+    return new Trial(server.api, jobs, stuckJobsAfter).run();
+  });
 }
 
 class Trial {

@@ -1,10 +1,7 @@
 /** Plays one history on a real Nomad server. The job has a datacenter of its own, with four imitated clients. */
-import type { NomadRpc } from "../nomad-rpc.js";
 import type { HistoryEvent, JobHistory, Outcome } from "./generate.js";
 import { type Allocation, ImitatedClient, isAwaitingHealth } from "./imitated-client.js";
-
-/** Sends a GET below /v1/, or a PUT if there is a body. */
-export type NomadApi = <T>(path: string, body?: object) => Promise<T>;
+import type { LoneServer } from "./lone-server.js";
 
 interface Release {
   outcome: Outcome;
@@ -35,19 +32,19 @@ export class PlayedJob {
   /** A revert and a change in place give the same release a new version. */
   readonly #releaseByVersion = new Map<number, Release>();
   #wasInterrupted = false;
+  #drained: ImitatedClient | undefined;
   /** The IDs of the allocations whose health deadline or `min_healthy_time` has passed. */
   #aged = new Set<string>();
 
   constructor(
     readonly history: JobHistory,
-    private readonly api: NomadApi,
-    dial: () => NomadRpc,
+    private readonly server: LoneServer,
   ) {
     this.id = history.name;
     const isOld = (index: number) => history.shape.hasOldClient && index === CLIENTS - 1;
     this.clients = Array.from(
       { length: CLIENTS },
-      (_, i) => new ImitatedClient(`node-${i}`, this.id, isOld(i), dial()),
+      (_, i) => new ImitatedClient(`node-${i}`, this.id, isOld(i), server.dial()),
     );
   }
 
@@ -67,13 +64,14 @@ export class PlayedJob {
 
   async start(): Promise<void> {
     await Promise.all(this.clients.map((client) => client.join()));
-    await this.api("jobs", { Job: this.#job(0) });
+    await this.server.api("jobs", { Job: this.#job(0) });
     if (this.history.events.some((event) => typeof event === "string" && event.startsWith("drain")))
-      await this.api("jobs", { Job: this.#batchJob() });
+      await this.server.api("jobs", { Job: this.#batchJob() });
   }
 
   async apply(event: HistoryEvent): Promise<void> {
-    const { id, api } = this;
+    const { id } = this;
+    const { api } = this.server;
     const job = await api<Job>(`job/${id}`);
     const drained = `node/${this.clients[0]?.id}/drain`;
     if (typeof event === "object") {
@@ -96,6 +94,7 @@ export class PlayedJob {
         return;
       case "drain":
       case "drain, but keep system jobs":
+        this.#drained = this.clients[0];
         return api(drained, { DrainSpec: { Deadline: HOUR_NS, IgnoreSystemJobs: event !== "drain" } });
       case "drain ends":
         return this.#attempt("jobs", { Job: { ...this.#batchJob(), Stop: true } });
@@ -121,15 +120,16 @@ export class PlayedJob {
   }
 
   /**
-   * Returns the harm that lies between `before` and the present. If Nomad has made no deployment, it leaves a good update
-   * half done until the next evaluation, whatever causes that. To continue such an update is no harm.
+   * Returns the harm that lies between `before` and the present. Nomad leaves even a good update half done if it makes no
+   * deployment, or if it skips a draining client. Any evaluation continues such an update, which is no harm.
    */
   async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
-    const now = await this.api<Allocation[]>(`job/${this.id}/allocations`);
-    const job = await this.api<Job>(`job/${this.id}`);
+    const now = await this.server.api<Allocation[]>(`job/${this.id}/allocations`);
+    const job = await this.server.api<Job>(`job/${this.id}`);
     const release = this.#releases[releaseNumberOf(job)] as Release;
     const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
-    const mayStop = this.getsNoDeployments && isGood(release) ? outdated : [];
+    const isLeftOver = ({ NodeID }: Allocation) => this.getsNoDeployments || NodeID === this.#drained?.id;
+    const mayStop = isGood(release) ? outdated.filter(isLeftOver) : [];
     const stopped = before.filter(
       (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",
     );
@@ -141,7 +141,7 @@ export class PlayedJob {
   }
 
   async #changeDeployment(event: "reject" | "pause" | "resume" | "promote", job: Job): Promise<void> {
-    const deployment = await this.api<{ ID: string; Status: string } | null>(`job/${this.id}/deployment`);
+    const deployment = await this.server.api<{ ID: string; Status: string } | null>(`job/${this.id}/deployment`);
     if (deployment?.Status !== "running" && deployment?.Status !== "paused") return;
     const DeploymentID = deployment.ID;
     if (event === "promote") return this.#attempt(`deployment/promote/${DeploymentID}`, { DeploymentID, All: true });
@@ -158,13 +158,13 @@ export class PlayedJob {
 
   /** The generator does not know the job's state, so Nomad refuses some events, such as the promotion of a failed canary. */
   async #attempt(path: string, body: object): Promise<void> {
-    await this.api(path, body).catch(() => {});
+    await this.server.api(path, body).catch(() => {});
   }
 
   async #releaseOf({ ID, JobVersion, TaskGroup }: Allocation): Promise<Release> {
     if (TaskGroup !== "web") return FIRST_RELEASE;
     if (!this.#releaseByVersion.has(JobVersion)) {
-      const { Job } = await this.api<{ Job: Job }>(`allocation/${ID}`);
+      const { Job } = await this.server.api<{ Job: Job }>(`allocation/${ID}`);
       this.#releaseByVersion.set(Job.Version, this.#releases[releaseNumberOf(Job)] as Release);
     }
     // The allocation can have got a later version in place since it was listed.
