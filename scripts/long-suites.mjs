@@ -166,11 +166,11 @@ export const LONG_SUITES = [
     name: "rank-writes",
     purpose:
       "Tests on Nomad 1.11.3 that ranks, eligibility, the install and the uninstall revive no failed or rejected " +
-      "update.",
+      "update, and plays 600 generated histories of jobs.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 25,
     gate: true,
-    tests: long("rank-writes"),
+    tests: long("rank-writes", "job-histories"),
   },
   {
     name: "database",
