@@ -15,7 +15,7 @@ import type { Candidate } from "./candidates.js";
 import type { ClientHealth } from "./client-health.js";
 import { provenAt, reasonToWait, type Timing, usualWaitMs } from "./delays.js";
 import { reasonNotToRecord } from "./dry-run.js";
-import { isOptional } from "./goals.js";
+import { type Goal, isOptional } from "./goals.js";
 import { isSingle, nameOf, NO_POLICY } from "./jobs/movable-groups.js";
 import { hasSideSpread } from "./jobs/rendered-blocks.js";
 import { countReachable, reachableClients } from "./reach.js";
@@ -180,12 +180,23 @@ function reasonToAwaitReplacements({ candidate, moves, limit, observed }: Propos
   if (isSingle(candidate) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
   const isUrgent = goal.urgency === "urgent";
-  const { length: count } = isUrgent ? withoutFailedOptional(replacing) : replacing;
-  const allowed = !isUrgent && replacing.some(({ hasFailed }) => hasFailed) ? MIN_LIMIT : limit;
-  if (count + (goal.urgency === "rebalancing" ? RESERVED_MOVES : 0) >= allowed)
-    return { code: "too-many-replacements", count };
+  const tooMany = reasonInLimit(goal, replacing, limit);
+  if (tooMany !== undefined) return tooMany;
   const optionalPause = isUrgent ? undefined : pauseAfter(lastOptionalFailure, observed.nowMs);
   return pauseAfter(lastFailure, observed.nowMs) ?? (optionalPause && { ...optionalPause, isOptional: true });
+}
+
+/** Returns a reason if so many moves await their replacements that none can begin for this goal. */
+export function reasonInLimit(
+  { urgency }: Goal,
+  replacing: readonly AllocationMove[],
+  limit: number,
+): StayReason | undefined {
+  const isUrgent = urgency === "urgent";
+  const { length: count } = isUrgent ? withoutFailedOptional(replacing) : replacing;
+  const allowed = !isUrgent && replacing.some(({ hasFailed }) => hasFailed) ? MIN_LIMIT : limit;
+  const reserved = urgency === "rebalancing" ? RESERVED_MOVES : 0;
+  return count + reserved >= allowed ? { code: "too-many-replacements", count } : undefined;
 }
 
 /** A move that has waited for only some of its targets needs room on one that has proven itself. */
