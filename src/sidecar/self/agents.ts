@@ -69,7 +69,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
   const witness = new AgentWitness({
     consul,
     clock,
-    agent: () => consulHealth.agent,
+    agent: () => consulHealth.lastAgent,
     onFailedJoin: (join) => problems.set("node-id", join?.reason === "node-id" ? join.twin : undefined),
   });
   const allocations = new OwnAllocations({ nomad, clock });

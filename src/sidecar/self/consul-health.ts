@@ -10,7 +10,7 @@ import { unreachedServerAdvice } from "../../beacon/diagnosis/summary/servers.js
 import type { UnreachedServer } from "../../beacon/records/codecs/link-codec.js";
 import type { OutageReason, DependencyOutage, DependencyName } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type ConnectionAdvice, connectionAdvice, splitAdvice, withAdvice } from "../../agents/consul/advice.js";
+import { type ConnectionAdvice, connectionAdvice, withAdvice } from "../../agents/consul/advice.js";
 import {
   type AgentSelf,
   type CallOptions,
@@ -85,6 +85,8 @@ export interface ConsulHealthDeps {
 export class ConsulHealth {
   /** The agent had this bind address when it last described itself. */
   bindAddress: string | undefined;
+  /** The agent's last description of itself, which is kept while that request only hangs, as it does without a leader. */
+  lastAgent: AgentSelf | undefined;
   readonly #agent: DependencyHealth;
   readonly #servers: DependencyHealth;
   readonly #healthByRead: Record<ReportedConsulRead, DependencyHealth>;
@@ -168,16 +170,15 @@ export class ConsulHealth {
     return [...(this.deps.problems?.list() ?? []), ...this.#withOwnCause(this.#withWriteOutage(ofReads))];
   }
 
-  /** A cause in the agent's own warnings normally travels in the signed record, which cannot be written in an outage. */
+  /** A cause in the agent's own warnings, such as a full disk, replaces the general advice on an outage. */
   #withOwnCause(outages: DependencyOutage[]): DependencyOutage[] {
     const [first, ...others] = outages;
     const fault = this.deps.ownFault?.();
     if (first === undefined || first.reason === "refused" || fault === undefined) return outages;
-    const { failure, advice = "" } = splitAdvice(first.detail ?? "");
-    const { text, cure } = agentWords({ ...fault, witness: fault.node });
     // A cause that explains no other fault, such as gossip without UDP, can coincide with any outage.
-    const kept = AGENT_CAUSES[fault.cause].explains.length === 0 ? advice : "";
-    return [{ ...first, detail: withAdvice(failure, `${kept} ${text} ${cure}`.trimStart()) }, ...others];
+    if (AGENT_CAUSES[fault.cause].explains.length === 0) return outages;
+    const { text, cure } = agentWords({ ...fault, witness: fault.node });
+    return [{ ...first, detail: withAdvice(text, cure) }, ...others];
   }
 
   /** Hanging writes can hold up single reads too, and the outage must not change its name with each of them. */
@@ -313,6 +314,7 @@ export class ConsulHealth {
     const isOnlyHeldUp = "error" in self && isTimeout(self.error) && "value" in leader;
     if (!isOnlyHeldUp) this.#agentSelf = "value" in self ? self.value : undefined;
     if ("value" in self) this.bindAddress = self.value.bindAddress;
+    if ("value" in self || !isTimeout(self.error)) this.lastAgent = this.#agentSelf;
     this.deps.ownAgent?.observe(this.#agentSelf, "error" in leader ? leader.error : undefined);
     if ("error" in self) onError(self.error);
     const agentResponded = "value" in leader || isErrorResponse(leader.error);

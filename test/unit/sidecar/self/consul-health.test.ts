@@ -267,8 +267,8 @@ describe("ConsulHealth with a cause in the agent's own warnings", () => {
     const { sources, agent } = fixture({ ...deps, ownFault: causeOf("disk-full") });
     agent.leader = { knownLeader, lastContactMs: 0 };
     await sources.poll(never);
-    expect(consulAdvice(sources.outages()[0]!)).toMatch(
-      /^The disk of the Consul server db-7 is full\. Do not stop any other server\. Free some space/,
+    expect(sources.outages()[0]?.detail).toMatch(
+      /^The disk of the Consul server db-7 is full\. Advice: Do not stop any other server\. Free some space/,
     );
   });
 
@@ -276,7 +276,21 @@ describe("ConsulHealth with a cause in the agent's own warnings", () => {
     const { sources, agent } = fixture({ ownAgent: leaderless, ownFault: causeOf("udp-gossip") });
     agent.leader = { knownLeader: false };
     await sources.poll(never);
-    expect(consulAdvice(sources.outages()[0]!)).toMatch(/^Run `consul operator raft list-peers`.* UDP fails at db-7\./);
+    expect(consulAdvice(sources.outages()[0]!)).toMatch(/^Run `consul operator raft list-peers`/);
+  });
+
+  test("keeps the agent's description for the reader of the warnings only while that request hangs", async () => {
+    const { sources, agent, clock, failing } = fixture();
+    await sources.poll(never);
+    agent.leader = { knownLeader: false };
+    const described = [];
+    for (const code of ["timeout", "unreachable"] as const) {
+      clock.ms += 5_000;
+      agent.self = () => failing(fault(code));
+      await sources.poll(never);
+      described.push(sources.lastAgent?.nodeName);
+    }
+    expect(described).toEqual([SELF.nodeName, undefined]);
   });
 
   test("makes no outage of the cause alone, which the signed record reports", async () => {
