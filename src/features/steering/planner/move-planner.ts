@@ -22,6 +22,7 @@ import { isOptional } from "./goals.js";
 import { inOrderOfWorth, storedStay } from "./jobs/stored-stays.js";
 import { JobClients } from "./jobs/job-clients.js";
 import {
+  followModeOf,
   isSingle,
   minHealthyOthers,
   movableAllocations,
@@ -34,7 +35,14 @@ import { mayHaveBetterClient, type Reach } from "./reach.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { RestingJobs } from "./rebalance/resting-jobs.js";
 import { Room } from "./room.js";
-import { hasTurn, judgeMove, type PastMoves, type Proposal, withoutFailedOptional } from "./stay-rules.js";
+import {
+  hasTurn,
+  judgeMove,
+  type PastMoves,
+  type Proposal,
+  withoutFailedOptional,
+  reasonInLimit,
+} from "./stay-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface MovePlannerDeps
@@ -185,7 +193,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const found = this.#turns.find(jobs, check, {
       hasTurn: (name) =>
         mayCheck(name) &&
-        !this.#resting.has(this.#jobs.cached(name)) &&
+        this.#needsCheck(name, replacing) &&
         (ranked !== undefined || this.#jobs.rebalanced.has(jobKey(name))) &&
         hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
@@ -199,6 +207,19 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const following = this.#followingAfter(search);
     if (step !== undefined) return { ...step, following };
     return stored === undefined && following.stays.length === 0 ? {} : { following };
+  }
+
+  /**
+   * A job that follows the ranks always needs its check, because its moves can be urgent. Any other job is skipped while it
+   * rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next free place at once.
+   */
+  #needsCheck(name: JobName, replacing: readonly AllocationMove[]): boolean {
+    const job = this.#jobs.cached(name);
+    if (job === undefined || [...job.groups.values()].some(followModeOf)) return true;
+    const lacksPlace = ({ candidate, reason }: Wait) =>
+      reason.code === "too-many-replacements" &&
+      reasonInLimit(candidate.goal, replacing, this.limit.value) !== undefined;
+    return !this.#resting.has(job) && !this.#waits.of(name).some(lacksPlace);
   }
 
   #followingAfter({ attempts, dryRuns }: Search): Following {

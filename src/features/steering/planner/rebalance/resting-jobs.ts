@@ -4,7 +4,6 @@
  */
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../../runtime/clock.js";
-import { followModeOf } from "../jobs/movable-groups.js";
 
 /** Up to 200 jobs then cost 40 lists a minute. With 20 jobs or fewer, a rest is over before the next check is due. */
 const REST_PER_JOB_MS = 1_500;
@@ -23,13 +22,11 @@ export class RestingJobs {
     this.#targets = new Set(targets);
   }
 
-  /** A job that follows the ranks never rests, because its moves can be urgent. */
   begin(job: MovableJob, allJobs: number): void {
-    if ([...job.groups.values()].some(followModeOf)) return;
     this.#endsAtMs.set(job, this.clock.monoMs() + Math.min(allJobs * REST_PER_JOB_MS, MAX_REST_MS));
   }
 
-  has(job: MovableJob | undefined): boolean {
-    return job !== undefined && this.clock.monoMs() < (this.#endsAtMs.get(job) ?? -Infinity);
+  has(job: MovableJob): boolean {
+    return this.clock.monoMs() < (this.#endsAtMs.get(job) ?? -Infinity);
   }
 }

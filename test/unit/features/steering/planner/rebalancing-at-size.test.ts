@@ -147,6 +147,18 @@ describe("rebalancing many jobs", () => {
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("plan job-0: timeout");
   });
 
+  test("does not check the jobs that wait for a place among the moves, and gives a free one away in the next round", async () => {
+    const { model, lists, passMinutes } = cluster(10);
+    await passMinutes(7);
+    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["queued", "too-many-replacements"]]);
+    lists.length = 0;
+    await passMinutes(1.1);
+    expect(new Set(lists)).toEqual(new Set(["job-0", "job-1", "job-2"]));
+    for (const allocation of model.jobs.get("job-1")!.allocations) allocation.isHealthy = true;
+    await model.passSeconds(5);
+    expect(model.calls).toHaveLength(4);
+  });
+
   test("lists the allocations of 100 even jobs 40 times a minute, and of each as soon as a client returns", async () => {
     const { model, lists, passMinutes } = cluster(100, EVEN);
     model.setEligible(model.client(60), false);
