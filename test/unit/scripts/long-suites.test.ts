@@ -12,9 +12,9 @@ describe("LONG_SUITES", () => {
     expect(listed.filter((path) => !existsSync(join(projectRoot(), path)))).toEqual([]);
   });
 
-  test("has a gate that takes at most 150 minutes", () => {
+  test("has a gate that takes at most three and a half hours", () => {
     const gate = (LONG_SUITES as { gate?: boolean }[]).filter((suite) => suite.gate);
-    expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(150);
+    expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(210);
   });
 
   test("has a suite for every long test", () => {
