@@ -85,7 +85,9 @@ export function classifyNodes(
   const conditionOf = ({ name, trust, alive, fault, state }: NodeView): NodeCondition => {
     const clientId = state?.record.nomadNodeId;
     const isRunning = (alive === true && FAULTS_THAT_STILL_PUBLISH.has(fault?.what)) || failedByNetwork.has(name);
-    const unfit = (alive === false || fault?.isMaintenance === true || known.includes(name)) && { isUnfit: true };
+    // A node still counts as drained if its sidecar has not started again.
+    const isInMaintenance = fault?.isMaintenance === true && fault.isDrained !== true;
+    const unfit = (alive === false || isInMaintenance || known.includes(name)) && { isUnfit: true };
     if (trust === "no-sidecar" && fault === undefined && !unfit && failed?.includes(name) === false)
       return { condition: "unresponsive", isAliveWithoutSidecar: true };
     if (!isTrusted(trust) || !isRunning || state === undefined)

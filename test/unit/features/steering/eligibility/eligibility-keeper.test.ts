@@ -833,6 +833,19 @@ describe("classifyNodes", () => {
     expect(classifyNodes(nodes, verdict, failed)?.get(bare.name)?.isAliveWithoutSidecar).toBe(expected);
   });
 
+  test.each<{ title: string; change: Partial<NodeView>; isUnfit?: true }>([
+    { title: "is down", change: { alive: false, fault: { what: "node-down" } }, isUnfit: true },
+    { title: "is in maintenance", change: { fault: { what: "unhealthy", isMaintenance: true } }, isUnfit: true },
+    { title: "has a known fault", change: { knownUntilMs: Number.MAX_SAFE_INTEGER }, isUnfit: true },
+    { title: "has a dead sidecar", change: { alive: true, fault: { what: "sidecar-down" } } },
+    {
+      title: "has had no sidecar since a drain",
+      change: { alive: true, fault: { what: "sidecar-down", isMaintenance: true, isDrained: true } },
+    },
+  ])("says whether a node that $title is unfit for a replacement", ({ change, isUnfit }) => {
+    expect(classify(change)?.isUnfit).toBe(isUnfit);
+  });
+
   test("notes that a node is too busy to measure, although no finding says so", () => {
     const { state } = network.hosts[2]!.view();
     const busy = { ...state, record: { ...state?.record, isTooBusy: true } } as NonNullable<NodeView["state"]>;

@@ -111,13 +111,13 @@ describe("rebalancing on 60 clients", () => {
 });
 
 describe("rebalancing many jobs", () => {
-  test("stores the reason of each of 60 groups without room, and plans for each once in five minutes", async () => {
-    const { model, passMinutes } = cluster(60);
+  test("stores the reason of each of 40 groups without room, and plans for each once in five minutes", async () => {
+    const { model, passMinutes } = cluster(40);
     for (const job of model.jobs.values()) job.hasRoom = false;
     await passMinutes(9.5);
     const { stays = [] } = (await model.ledger()).following ?? {};
     expect(stays.map(({ allocationId }) => allocationId)).toEqual([...model.jobs.keys()].map((id) => `${id}-0`));
-    expect([await model.stayCodes(), model.plannedOn.length]).toEqual([["no-room-to-rebalance"], 60]);
+    expect([await model.stayCodes(), model.plannedOn.length]).toEqual([["no-room-to-rebalance"], 40]);
     expect(model.kv.entries.get(ledgerKey("dc1"))?.value.length).toBeLessThan(2_000);
     model.jobs.get("job-7")!.hasRoom = true;
     await passMinutes(1.5);

@@ -1,0 +1,25 @@
+import { randomUUID } from "node:crypto";
+import { encodeLedger, type Following, parseLedger } from "../../../../src/features/steering/ledger.js";
+
+function storeAndRead(stays: Following["stays"]) {
+  const value = Buffer.from(encodeLedger({ notes: [], actions: [], following: { stays } }));
+  return { bytes: value.length, stays: parseLedger("ledger", value).following?.stays };
+}
+
+const stayFor = (reason: string) => ({ allocationId: randomUUID(), goal: "spread", code: "draining", reason });
+
+describe("encodeLedger", () => {
+  test("stores a reason that 1,000 groups share only once", () => {
+    const stays = Array.from({ length: 1_000 }, () => ({ ...stayFor("A long reason. ".repeat(20)), untilMs: 5_000 }));
+    const read = storeAndRead(stays);
+    expect(read.stays).toEqual(stays);
+    expect(read.bytes).toBeLessThan(40_000);
+  });
+
+  test("keeps the first of 2,000 different reasons, and stays far below Consul's limit of 512 KiB", () => {
+    const stays = Array.from({ length: 2_000 }, (_, i) => stayFor(`${i}: ${"A long reason. ".repeat(20)}`));
+    const read = storeAndRead(stays);
+    expect(read.stays?.slice(0, 300)).toEqual(stays.slice(0, 300));
+    expect(read.bytes).toBeLessThan(160_000);
+  });
+});
