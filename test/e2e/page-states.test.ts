@@ -699,17 +699,15 @@ describe("web UI, tab Placement", () => {
       group: { EphemeralDisk: { Sticky: i % 50 === 0 } },
     }));
     const move = { what: "followed", node: "node-2", destination: "node-3", goal: "spread", outcome: "done" } as const;
-    const actions = jobs
-      .slice(0, 50)
-      .map(({ id: jobId }, i) => ({
-        ...move,
-        atMs: NOW_MS - i,
-        namespace: "default",
-        jobId,
-        group: "g",
-        reason: "",
-        isDryRun: false,
-      }));
+    const actions = jobs.slice(0, 50).map(({ id: jobId }, i) => ({
+      ...move,
+      atMs: NOW_MS - i,
+      namespace: "default",
+      jobId,
+      group: "g",
+      reason: "",
+      isDryRun: false,
+    }));
     return { jobs, statuses: [], racks: ["zone-a", "zone-a", "zone-b", "zone-b"], ledger: { actions } };
   }
 
@@ -740,7 +738,7 @@ describe("web UI, tab Placement", () => {
       inTwoZones({ jobs: [api, shop], ledger: { replacing: [firstMove(api)] } }),
       async (page, { url, show }) => {
         await page.goto(`${url}#placement`);
-        await heading(page, "5 of 6 allocations run beside primary.postgres in zone-b. One allocation is moving.");
+        await heading(page, "6 of 6 allocations run beside primary.postgres in zone-b. One allocation is moving.");
         expect(await page.locator(".home .zone-head").innerText()).toMatch(
           /^zone-b\s+0\.34 ms to the database\s+primary\.postgres\s+on node-4$/,
         );

@@ -16,7 +16,6 @@ import {
 import { nanosAsMs } from "./decode.js";
 import { jobKey, type JobName, jobNameFields, jobNames } from "./job-name.js";
 import { decodeGroupAllocation } from "./steering/allocations.js";
-import { HAS_MOVE_MODE } from "./steering/move-keys.js";
 import { allocationHealthFields, decodeDeployingGroups, isActiveDeployment } from "./steering/health.js";
 
 const MAX_CONCURRENT_READS = 4;
@@ -93,10 +92,7 @@ export function userJobCalls(send: SendNomadCall) {
       return found;
     },
     /** Lists the jobs that can still run, without those that another job has launched. */
-    revisions: (which: "all" | "following") => {
-      const filter = which === "all" ? 'ParentID == ""' : `(${HAS_MOVE_MODE}) and ParentID == ""`;
-      return send({ ...JOB_LIST, query: { namespace: "*", filter } }, decodeRevisions);
-    },
+    revisions: () => send({ ...JOB_LIST, query: { namespace: "*", filter: 'ParentID == ""' } }, decodeRevisions),
     /** Rejects with `permission` unless the token may list the jobs of any namespace. Only a rule for `*` covers this name. */
     requireAllNamespaces: (options?: NomadCallOptions) =>
       send({ ...JOB_LIST, query: { namespace: "ibrl-no-such-namespace" } }, () => {}, options),

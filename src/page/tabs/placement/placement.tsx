@@ -9,7 +9,7 @@ import { fetchJson, useResource } from "../../requests.js";
 import { Sentence } from "../../words.js";
 import { Filter } from "../lists.js";
 import { LeaderReport } from "../nomad.js";
-import { homeZones, leadingSentence } from "./sentence.js";
+import { homeZones, leadingSentences } from "./sentence.js";
 import { JobTable, matchingRows, MoveTable } from "./tables.js";
 import { Zones } from "./zones.js";
 
@@ -52,7 +52,11 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
   // The server responds to an unknown name with its first policy.
   if (wanted !== undefined && wanted !== picture.policy)
     return (
-      <Lead text={`The policy ${wanted} does not rank the nodes.`} policies={[wanted, ...policies]} chosen={wanted} />
+      <Lead
+        sentences={[`The policy ${wanted} does not rank the nodes.`]}
+        policies={[wanted, ...policies]}
+        chosen={wanted}
+      />
     );
   const found = matchingRows(rows, filter.value);
   return (
@@ -60,7 +64,7 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
       {(Math.max(rows.length, moves.length) >= MIN_ROWS_TO_FILTER || filter.value !== "") && (
         <Filter text={filter} what="jobs and moves" example="web blocked" />
       )}
-      <Lead text={leadingSentence(placement)} policies={policies} chosen={picture.policy} />
+      <Lead sentences={leadingSentences(placement)} policies={policies} chosen={picture.policy} />
       {[...pauses, ...rankWarnings(picture), ...gaps].map((line) => (
         <p key={line} class="note">
           <Sentence text={line} />
@@ -73,10 +77,24 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
   );
 }
 
-function Lead({ text, policies, chosen }: { text: string; policies: readonly string[]; chosen: string | undefined }) {
+function Lead({
+  sentences,
+  policies,
+  chosen,
+}: {
+  sentences: readonly string[];
+  policies: readonly string[];
+  chosen: string | undefined;
+}) {
   return (
     <div class="lead">
-      <h2>{text}</h2>
+      <h2>
+        {sentences.map((text) => (
+          <>
+            <span>{text}</span>{" "}
+          </>
+        ))}
+      </h2>
       {chosen !== undefined && (
         <label class="rank-by">
           Policy

@@ -1,4 +1,4 @@
-/** Words the sentence that leads the tab "Placement". */
+/** Words the sentences that lead the tab "Placement". */
 import { listText } from "../../../base/text/figure-text.js";
 import type {
   PageAllocation,
@@ -9,10 +9,10 @@ import type {
 } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 
-export function leadingSentence(placement: PagePlacement): string {
+export function leadingSentences(placement: PagePlacement): string[] {
   const { pause, pauses, rows, picture } = placement;
   const nodes = picture.zones.flatMap((zone) => zone.nodes);
-  const moving = countOn(nodes, "leaving");
+  const moving = allocationsOn(nodes).filter(({ state }) => state === "leaving").length;
   const blocked = rows.filter(({ state }) => state?.code === "blocked").length;
   const follows = picture.policy !== undefined && rows.some(({ policy }) => policy === picture.policy);
   const paused =
@@ -31,9 +31,7 @@ export function leadingSentence(placement: PagePlacement): string {
         : (balanceSentence(rows) ?? withoutJobs(placement)),
     moving > 0 && (moving === 1 ? "One allocation is moving." : `${moving} allocations are moving.`),
     blocked > 0 && (blocked === 1 ? "One job is blocked." : `${blocked} jobs are blocked.`),
-  ]
-    .filter(Boolean)
-    .join(" ");
+  ].filter((sentence) => sentence !== false);
 }
 
 /** Counts only the groups without a policy. Returns undefined if there is none. */
@@ -64,7 +62,10 @@ function placeSentence(picture: Picture, rows: readonly PageRow[]): string {
   const home = homeZones(picture);
   const labels = new Set(rows.filter((row) => row.policy === policy).map(({ label }) => label));
   const share = (on: readonly RankedNode[]) => {
-    const count = countOn(on, "running", labels);
+    // Like the table, this counts a replacement as soon as it is placed.
+    const { length: count } = allocationsOn(on).filter(
+      ({ label, state }) => labels.has(label) && state !== "leaving" && state !== "unknown",
+    );
     return `${count} of ${total} ${total === 1 ? "allocation" : "allocations"} ${count === 1 ? "runs" : "run"}`;
   };
   if (home.length > 0)
@@ -80,8 +81,6 @@ export function homeZones({ zones }: Picture) {
   return zones.length < 2 ? [] : zones.filter(({ name, targetHosts }) => name !== "" && targetHosts.length > 0);
 }
 
-function countOn(nodes: readonly RankedNode[], wanted: PageAllocation["state"], labels?: ReadonlySet<string>): number {
-  return nodes
-    .flatMap(({ allocations }) => allocations)
-    .filter(({ state, label }) => state === wanted && (labels?.has(label) ?? true)).length;
+function allocationsOn(nodes: readonly RankedNode[]): PageAllocation[] {
+  return nodes.flatMap(({ allocations }) => allocations);
 }

@@ -97,7 +97,7 @@ export function MoveTable({ moves, filter }: { moves: readonly PageMove[]; filte
             </tr>
           </thead>
           <tbody>
-            {rows.map(({ atMs, label, from = "–", to = "–", reason, outcome, look }) => (
+            {rows.map(({ atMs, label, from, to, reason, outcome, look }) => (
               <tr key={`${atMs} ${label}`} class={look === "failover" ? look : ""}>
                 <td>{formatUtcTime(atMs, cluster.value?.atMs ?? atMs)}</td>
                 <td>{label}</td>

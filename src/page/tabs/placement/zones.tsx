@@ -11,8 +11,9 @@ import { compactLatencyText } from "../../words.js";
 import { compareNames } from "../lists.js";
 import { MoveArrows } from "./arrows.js";
 
-/** If any zone has more nodes, all zones show counts. */
+/** If any zone has more nodes, or the picture more jobs, all zones show counts. */
 const MAX_UNFOLDED_NODES = 8;
+const MAX_UNFOLDED_JOBS = 20;
 /** More allocations than this are counted by job. */
 const MAX_SINGLE_ALLOCATIONS = 6;
 const MAX_NAMED_JOBS = 6;
@@ -22,14 +23,18 @@ const byName = (a: RankedNode, b: RankedNode) => compareNames(a.name, b.name);
 /** With `labels`, only the allocations of those groups are drawn. */
 export function Zones({ zones, target, labels }: Picture & { labels: readonly string[] | undefined }) {
   const [opened, setOpened] = useState<string>();
-  const isFolded = zones.some(({ nodes }) => nodes.length > MAX_UNFOLDED_NODES);
+  const isDrawn = ({ label }: PageAllocation) => labels?.includes(label) ?? true;
+  const drawn = zones.flatMap(({ nodes }) => nodes.flatMap(({ allocations }) => allocations.filter(isDrawn)));
+  const isFolded =
+    zones.some(({ nodes }) => nodes.length > MAX_UNFOLDED_NODES) ||
+    new Set(drawn.map(({ label }) => label)).size > MAX_UNFOLDED_JOBS;
   return (
     <div class="zones">
       {zones.map((zone) => {
         const { name, targetHosts } = zone;
         const nodes = zone.nodes.map((node) => ({
           ...node,
-          allocations: node.allocations.filter(({ label }) => labels?.includes(label) ?? true),
+          allocations: node.allocations.filter(isDrawn),
         }));
         const isOpen = !isFolded || opened === name;
         return (

@@ -1,4 +1,5 @@
 /** Gives the groups their rows and allocations. The rows come from the reader and the rules of `cluster explain`. */
+import { setImmediate } from "node:timers/promises";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
@@ -40,7 +41,10 @@ export async function completeJobs(
         .filter(isLive)
         .map((one) => asListedByNomad(one, group, job.version)),
     );
-    completed.push(await reader.complete(job, live, (await cache.deployments()).get(jobKey(job)) ?? NOT_DEPLOYING));
+    const deploying = (await cache.deployments()).get(jobKey(job)) ?? NOT_DEPLOYING;
+    // The balance of 200 jobs on 300 clients takes half a second, which must neither recur at each poll nor block the sidecar.
+    const complete = () => setImmediate().then(() => reader.complete(job, live, deploying));
+    completed.push(await cache.derived([jobKey(job), ...live.map(({ id }) => id)].join(), complete));
   }
   return completed;
 }

@@ -124,6 +124,11 @@ export class NomadCache {
     return this.#reads.ranks.get(policy, () => readClientRanks(this.deps.nomad, policy));
   }
 
+  /** Keeps a result that was computed from the cached data, until that is read again. */
+  derived<T>(key: string, compute: () => Promise<T>): Promise<T> {
+    return this.#reads.lists.get(`derived ${key}`, compute);
+  }
+
   /** With these, RankedJobReader.complete() reads only from the cache. */
   readerDeps(): RankedJobReaderDeps {
     const { nomad } = this.deps;
@@ -142,7 +147,7 @@ export class NomadCache {
 
   /** Returns how many changed jobs it has read. */
   async #refreshJobs(maxChanged: number, selection: Selection): Promise<number> {
-    const listed = await this.deps.nomad.revisions("all").catch(asNomadError);
+    const listed = await this.deps.nomad.revisions().catch(asNomadError);
     this.#listError = listed instanceof NomadError ? listed : undefined;
     if (listed instanceof NomadError) return 0;
     this.#jobs = new Map(
