@@ -5,9 +5,11 @@ import type { Browser, Locator, Page } from "playwright-core";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
+import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { cutOffTexts, DEVICES, isInSight, launchBrowser, press, savePicture } from "../harness/browser.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
+import { nomadJob } from "../harness/nomad-job.js";
 
 let cluster: LocalCluster;
 let browser: Browser;
@@ -18,7 +20,14 @@ const hosts = new Set<string>();
 const test = testUnless(missing("chromium"));
 
 beforeAll(async () => {
-  cluster = await startTestCluster({ nomad: true, packetFaults: true });
+  cluster = await startTestCluster({
+    nodes: 4,
+    nomad: true,
+    // The server, node-1, has a sidecar but no Nomad client.
+    nomadConfig: (index) => (index === 0 ? { client: { enabled: false } } : {}),
+    sidecarArgs: (index) => [`--beacon-price=0.0${index + 1}`],
+    packetFaults: true,
+  });
   browser = await launchBrowser();
   page = await browser.newPage(DEVICES.desktop);
   page.on("console", (message) => message.type() === "error" && browserErrors.push(message.text()));
@@ -36,7 +45,7 @@ const picture = (name: string) => savePicture(page, name);
 
 test("web UI: shows that all links are good, and loads nothing from other hosts", async () => {
   await page.goto(`http://${node(0).sidecar?.httpAddr ?? ""}/`);
-  await eventually(async () => expect(await suspect()).toBe("All 3 links are good."), {
+  await eventually(async () => expect(await suspect()).toBe("All 6 links are good."), {
     timeoutMs: 120_000,
     everyMs: 500,
   });
@@ -100,13 +109,13 @@ test("web UI: sorts and filters the table of nodes", async () => {
   const byName = page.getByRole("columnheader", { name: "node" }).getByRole("button");
   await byName.click();
   await byName.click();
-  await eventually(async () => expect(await names()).toEqual(["node-3", "node-2", "node-1"]));
+  await eventually(async () => expect(await names()).toEqual(["node-4", "node-3", "node-2", "node-1"]));
   await page.getByRole("searchbox").fill("node-2 good");
   expect(await names()).toEqual(["node-2"]);
   await page.getByRole("searchbox").fill("");
 });
 
-test("web UI: explains a workload's placement, and ranks the nodes by a policy", async () => {
+test("web UI: explains a workload's placement", async () => {
   const client = new WorkloadClient(node(0).sidecar?.grpcAddr ?? "", {
     apiToken: readFileSync(node(0).sidecar?.apiTokenFile ?? "", "utf8").trim(),
   });
@@ -124,11 +133,117 @@ test("web UI: explains a workload's placement, and ranks the nodes by a policy",
       new RegExp(`${on} was the best of 3 nodes by policy[\\s\\S]*It moves if its node fails`),
     ),
   );
-  await page.getByRole("tab", { name: "Try a policy" }).click();
-  await page.getByLabel("Rank by").selectOption("cost-optimized");
-  await eventually(async () => expect(await page.locator("[role=tabpanel] tbody tr").count()).toBe(3));
   await page.getByRole("tab", { name: "Nodes" }).click();
 }, 120_000);
+
+describe("web UI: with a server, an ineligible client and two namespaces", () => {
+  const nomad = (path: string, body?: object): Promise<unknown> =>
+    fetch(`http://${node(0).nomad?.httpAddr}/v1/${path}`, body && { method: "POST", body: JSON.stringify(body) }).then(
+      (response) => (response.ok ? response.text() : Promise.reject(new Error(`${path}: ${response.status}`))),
+    );
+  const setEligible = async (name: string, Eligibility: string): Promise<void> => {
+    const clients = JSON.parse(String(await nomad("nodes"))) as { ID: string; Name: string }[];
+    await nomad(`node/${clients.find(({ Name }) => Name === name)?.ID}/eligibility`, { Eligibility });
+  };
+  const runRebalanced = (Namespace: string, id: string, group: object = {}) => {
+    const job = {
+      Namespace,
+      Meta: { ibrl_rebalance: "true" },
+      Spreads: [{ Attribute: "${node.unique.id}", Weight: 100 }],
+    };
+    const parts = {
+      job,
+      group: { Count: 2, Update: { MaxParallel: 0 }, ...group },
+      task: { Resources: { CPU: 20, MemoryMB: 16 } },
+    };
+    return nomad("jobs", { Job: nomadJob(id, ["/bin/sleep", "600"], parts) });
+  };
+  const cli = async (...args: string[]): Promise<string> => {
+    const env = plainEnvironment({
+      ...node(0).sidecarEnv,
+      CONSUL_HTTP_ADDR: node(0).consul.httpUrl,
+      NOMAD_ADDR: `http://${node(0).nomad?.httpAddr}`,
+    });
+    const { stdout, stderr, code } = await runCli(args, env);
+    expect({ code, stderr }).toMatchObject({ code: 0 });
+    return stdout;
+  };
+  const viaSidecar = (...args: string[]) => cli(...args, "--grpc-addr", node(0).sidecar?.grpcAddr ?? "");
+  const rowsOnPage = async (table: string) =>
+    (await page.locator(`${table} tbody tr`).allInnerTexts()).map((row) => row.split("\t").map((cell) => cell.trim()));
+  /** Returns the rows of the table that has this heading. Cells are at least two spaces apart. */
+  const rowsInText = (text: string, heading: string) =>
+    (text.slice(text.indexOf(heading)).split("\n\n")[0] ?? "")
+      .trim()
+      .split("\n")
+      .slice(1)
+      .map((row) => row.trim().split(/ {2,}/));
+  const eventuallyAgree = (compare: () => Promise<void>) => eventually(compare, { timeoutMs: 60_000, everyMs: 1_000 });
+  const openTab = (name: string) => page.getByRole("tab", { name }).click();
+
+  test("Workloads has the jobs of `cluster list`, sorted, with their namespaces and a filter", async () => {
+    await nomad("namespace/shop", { Name: "shop" });
+    // The first two jobs find only node-2. node-4 stays ineligible.
+    for (const name of ["node-3", "node-4"]) await setEligible(name, "ineligible");
+    await runRebalanced("shop", "video", { EphemeralDisk: { Sticky: true } });
+    await runRebalanced("shop", "cart");
+    await openTab("Workloads");
+    await page.getByRole("searchbox").fill("shop node-2 running");
+    await eventually(async () => expect(await rowsOnPage(".works")).toHaveLength(4));
+    await setEligible("node-3", "eligible");
+    await runRebalanced("default", "video");
+    await page.getByRole("searchbox").fill("video running");
+    const videos = [
+      ["video", "default", "node-2", "running"],
+      ["video", "default", "node-3", "running"],
+      ["video", "shop", "node-2", "running"],
+      ["video", "shop", "node-2", "running"],
+    ];
+    await eventually(async () => expect(await rowsOnPage(".works")).toEqual(videos));
+    const { nodes } = JSON.parse(await viaSidecar("cluster", "list", "--json")) as {
+      nodes: { node: string; workloads: { name: string; namespace: string; status: string }[] | null }[];
+    };
+    const listed = nodes.flatMap((one) =>
+      (one.workloads ?? []).map(({ name, namespace, status }) => [name, namespace, one.node, status]),
+    );
+    expect(listed.filter(([name]) => name === "video").sort()).toEqual(videos);
+  }, 120_000);
+
+  test("Try a policy has the places and scores of `policy rank`, through a sidecar and with --consul", async () => {
+    await openTab("Try a policy");
+    await page.getByLabel("Rank by").selectOption("cost-optimized");
+    for (const rank of [viaSidecar, (...args: string[]) => cli(...args, "--consul")])
+      await eventuallyAgree(async () => {
+        await page.getByRole("button", { name: "Rank the nodes" }).click();
+        const printed = rowsInText(await rank("policy", "rank", "cost-optimized"), "PLACE").map((row) =>
+          row.slice(0, 4),
+        );
+        expect((await rowsOnPage(".wide")).map((row) => row.slice(0, 4))).toEqual(printed);
+        expect(printed.map(([place, name, status]) => [place, name, status === "left out"])).toEqual([
+          ["1", "node-2", false],
+          ["2", "node-3", false],
+          ["-", "node-1", true],
+          ["-", "node-4", true],
+        ]);
+      });
+  }, 180_000);
+
+  test("Placement has the rows of `cluster explain`", async () => {
+    await openTab("Placement");
+    await eventuallyAgree(async () => {
+      const shown = await rowsOnPage(".jobs");
+      expect(shown).toEqual([
+        ["shop/video", "node-2 2, node-3 0", "uneven", "blocked: sticky disk"],
+        ["shop/cart", "node-2 2, node-3 0", "uneven", expect.stringMatching(/^(moves|waits)/)],
+        ["video", "node-2 1, node-3 1", "even", "nothing to do"],
+      ]);
+      const printed = rowsInText(await cli("cluster", "explain", "--consul"), "JOB");
+      expect(printed.map(([job, _group, ...cells]) => [job, ...cells])).toEqual(shown);
+    });
+    await picture("placement");
+    await openTab("Nodes");
+  }, 120_000);
+});
 
 test("web UI: reads the traffic only when its tab is opened, and says how to turn counting on", async () => {
   const requested = () => page.evaluate("performance.getEntriesByType('resource').map(({ name }) => name).join()");
@@ -176,7 +291,7 @@ test("web UI: keeps showing the nodes if Consul does not respond, and reports a 
   node(0).consul.pause();
   try {
     await eventually(async () => expect(await suspect()).toBe("Consul does not answer."), { timeoutMs: 60_000 });
-    expect(await page.locator("[role=grid] tbody tr").count()).toBe(3);
+    expect(await page.locator("[role=grid] tbody tr").count()).toBe(4);
     expect(await page.getByRole("tabpanel").innerText()).toMatch(/^Not up to date\..* UTC\. Consul does not answer\./);
   } finally {
     node(0).consul.resume();

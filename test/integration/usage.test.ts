@@ -14,6 +14,7 @@ import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { projectRoot } from "../../src/runtime/project-root.js";
 import { readIdentity } from "../../src/sidecar/disk/identity.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
+import { launchBrowser } from "../harness/browser.js";
 import { plainEnvironment, runCli } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, notRoot, testUnless } from "../harness/needs.js";
@@ -325,6 +326,26 @@ test(
     expect(proved?.traffic?.meteredMs).toBeLessThanOrEqual((proved?.watchedMs ?? NaN) + (proved?.gapMs ?? NaN));
   },
   2 * TEST_TIMEOUT_MS,
+);
+
+testUnless(missing("nft", "curl", "chromium") ?? (await whyNoNamespaces()))(
+  "web UI: the tab Traffic lists missing times only if `cluster usage` calls this month's total incomplete",
+  async () => {
+    const address = await lab.space(0).forward(Number(sidecarOf(node(0)).httpAddr.split(":")[1]));
+    const browser = await launchBrowser("--disable-gpu");
+    try {
+      const page = await browser.newPage();
+      await page.goto(`http://${address}/#traffic`);
+      await page.getByRole("cell", { name: "server-28080" }).waitFor();
+      const { total, missing: times } = await usage("--since", "this-month", "--by", "job");
+      // The nodes began to count after the month's start, which loses nothing.
+      expect(times.map(({ reason }) => reason)).toContain("not-started");
+      expect(/Missing:|is incomplete/.test(await page.locator(".bill").innerText())).toBe(total.incomplete);
+    } finally {
+      await browser.close();
+    }
+  },
+  TEST_TIMEOUT_MS,
 );
 
 const testWithBridge = testUnless(
