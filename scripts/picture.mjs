@@ -19,7 +19,7 @@ const CLIP = { x: 0, y: 0, width: VIEWPORT.width, height: 524 };
 /** The first scan after the fault can be two minutes away, and a busy machine also delays the moves. */
 const STATUS_TIMEOUT_MS = 600_000;
 /** About the width of README's column, so that the text keeps its size there. */
-const PLACEMENT_VIEWPORT = { width: 1_140, height: 800 };
+const PLACEMENT_VIEWPORT = { width: 1_140, height: 1_000 };
 const MARGIN_PX = 14;
 
 const names = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENES);
@@ -61,12 +61,13 @@ async function showMove(path) {
   const { url, directory } = await startCluster("--zones");
   const page = await browser.newPage({ viewport: PLACEMENT_VIEWPORT, deviceScaleFactor: 2 });
   await page.goto(new URL("#placement", url).href);
-  execFileSync(join(directory, "nomad"), ["job", "run", join(root, "nomad/near-database.nomad.hcl")]);
+  for (const job of ["near-database", "rebalanced"])
+    execFileSync(join(directory, "nomad"), ["job", "run", join(root, `nomad/${job}.nomad.hcl`)]);
   await waitForStatus(page, "2 of 3 allocations run beside", ".placement");
   startDev("--failover", directory);
-  await waitForStatus(page, /1 of 3 allocations runs beside.*moving to/, ".placement");
-  const [tabs, zones] = await Promise.all([".tabs", ".zones"].map((part) => page.locator(part).boundingBox()));
-  const height = zones.y + zones.height + MARGIN_PX - tabs.y;
+  await waitForStatus(page, /in zone-b\. One allocation is moving.*moving to.*failover/, ".placement");
+  const [tabs, moves] = await Promise.all([".tabs", ".moves"].map((part) => page.locator(part).boundingBox()));
+  const height = moves.y + moves.height + MARGIN_PX - tabs.y;
   await page.screenshot({ path, clip: { x: 0, y: tabs.y + 1, width: PLACEMENT_VIEWPORT.width, height } });
 }
 
