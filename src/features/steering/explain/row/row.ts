@@ -119,7 +119,8 @@ const NATURAL_ORDER = new Intl.Collator("en", { numeric: true });
 export function urgencyOf({ balance, state }: Pick<GroupRow, "balance" | "state">): number {
   const isUneven = wouldGainFromMove(balance);
   if (state?.code === "blocked") return isUneven ? 0 : 1;
-  const isInHand = ["due", "moving", "waiting", "paused"].includes(state?.code ?? "");
+  // A pause is the state of every group, so it says nothing about an even one.
+  const isInHand = ["due", "moving", "waiting"].includes(state?.code ?? "") || (state?.code === "paused" && isUneven);
   if (isUneven && !isInHand && state?.code !== "off") return 2;
   if (FLAWED.includes(balance)) return 3;
   if (isInHand) return 4;

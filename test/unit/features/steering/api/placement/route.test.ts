@@ -132,6 +132,14 @@ describe("PlacementReader", () => {
     expect(nodesOf(result).map(({ allocations }) => allocations.length)).toEqual([5, 3, 2, 0]);
   });
 
+  test("keeps an uneven job above the even ones during a pause", async () => {
+    const jobs = [rebalanced("cart", [1, 3]), rebalanced("web", [1, 2])];
+    expect(rowsOf(await setUp({ jobs, pausedUntilMs: NOW_MS + 60_000 }).read())).toEqual([
+      ["web", "left 2, right 0", "uneven", "paused"],
+      ["cart", "left 1, right 1", "even", "paused"],
+    ]);
+  });
+
   test("shows a job without a key once the owner has selected it", async () => {
     const { placement, clock, read } = setUp({ jobs: [{ ...rebalanced("web", [1, 3]), meta: {} }] });
     expect(JSON.stringify(await read())).not.toContain("web");
