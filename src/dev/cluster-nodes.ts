@@ -32,6 +32,8 @@ export interface NodeSettings {
    * with LocalCluster.addNomad(). The default is false.
    */
   nomad?: boolean | "later";
+  /** If false, the Nomad servers run no client, as in production. The default is true. */
+  serversAreClients?: boolean;
   /** The task drivers that Nomad may use besides exec and raw_exec. */
   drivers?: readonly OptionalDriver[];
   /** Turns on TLS and ACLs in Consul. The function keeps the certificates and tokens in a new `directory`. */
@@ -140,7 +142,7 @@ export async function assembleNode(settings: NodeSettings, context: NodeContext,
       folder: join(folder, "nomad"),
       binary: binary.path,
       bootstrapExpect: isServer ? nomadServers : null,
-      client: true,
+      client: !isServer || settings.serversAreClients !== false,
       serverSerf: serversAt("nomadSerf"),
       serverRpc: serversAt("nomadRpc"),
       consul: { address: consul.httpAddr, ...security?.nomadConsul },

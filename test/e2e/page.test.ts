@@ -24,7 +24,7 @@ beforeAll(async () => {
     nodes: 4,
     nomad: true,
     // The server, node-1, has a sidecar but no Nomad client.
-    nomadConfig: (index) => (index === 0 ? { client: { enabled: false } } : {}),
+    serversAreClients: false,
     sidecarArgs: (index) => [`--beacon-price=0.0${index + 1}`],
     packetFaults: true,
   });
@@ -269,6 +269,7 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
     await picture("bad");
     await page.getByRole("tab", { name: "Faults" }).click();
     await page
+      .locator(".faults")
       .getByRole("link", { name: /^node-3 / })
       .first()
       .click({ timeout: 60_000 });

@@ -76,8 +76,7 @@ export class NomadAgent extends ManagedService {
   /** The agent is ready when there is a leader and, for a client, the servers report its node as ready. */
   protected async isReady(signal: AbortSignal): Promise<boolean> {
     if ((await this.getJson("/v1/status/leader", signal)) === "") return false;
-    const isDisabled = json.property("client.enabled", json.equals(false)).read(this.spec.extraConfig ?? {});
-    if (!this.spec.client || isDisabled) return true;
+    if (!this.spec.client) return true;
     // With ACLs, the list of nodes needs a token, which does not exist before the first start.
     if (this.spec.extraConfig?.["acl"] !== undefined) {
       const health = await this.getJson("/v1/agent/health?type=client", signal);
