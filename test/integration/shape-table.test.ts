@@ -45,7 +45,8 @@ testUnless(whyNoLab ?? (isPinned ? null : whyNoNewerNomad) ?? missing("/usr/bin/
     expect(await lab.run("hypercore cluster explain listed")).toMatch(/not moved.* restart the job before-listed,/);
     await lab.failOver();
     for (const shape of SHAPES) await lab.expectOutcome(shape);
-    expect((await lab.ledger()).lastFailure).toBeUndefined();
+    const { lastFailure, lastOptionalFailure } = await lab.ledger();
+    expect(lastFailure ?? lastOptionalFailure).toBeUndefined();
     await lab.rejectCanary("deploying");
   },
   TIMEOUT_MS,

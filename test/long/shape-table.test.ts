@@ -63,8 +63,12 @@ describe("all shapes side by side", () => {
   independentCase(
     "a standby, a long shutdown, a poststop task and a restart for a template are not failed replacements",
     async () => {
-      expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
-      expect((await lab.ledger()).lastFailure).toBeUndefined();
+      // If both replacements land on one client, one of them is rebalanced, and its successor restarts once too.
+      await eventually(async () => {
+        expect((await lab.live("templated")).map(({ TaskStates }) => TaskStates?.["main"]?.Restarts)).toEqual([1, 1]);
+      }, PATIENTLY);
+      const { lastFailure, lastOptionalFailure } = await lab.ledger();
+      expect(lastFailure ?? lastOptionalFailure).toBeUndefined();
     },
   );
 

@@ -1,6 +1,5 @@
 /** Moves the database of a generated cluster from zone to zone, and measures how its jobs follow. */
 import { pick, seededRandom, shuffled } from "../seeded-random.js";
-import { sum } from "./costs.js";
 import { generateCluster } from "./generate.js";
 import { startMover } from "./mover.js";
 import { RunningCluster } from "./running-cluster.js";
@@ -64,18 +63,21 @@ export async function playFailovers(seed: number, scenario: Failovers) {
     }
   }
   const stops = await mover.end();
+  const following = stops.filter(({ relief }) => relief === undefined);
   const last = failovers.at(-1) as (typeof failovers)[number];
   const zoneWhenStopped = (healthyAtMs: number) =>
     failovers.findLast(({ atMs }) => atMs <= healthyAtMs - healthyAfterMs)?.zone;
   return {
-    /** The last replacement was healthy this long after the last failover. */
-    minutes: (Math.max(last.atMs, ...stops.map(({ healthyAtMs }) => healthyAtMs)) - last.atMs) / MINUTE_MS,
+    /** Apart from those that relieve a crowded client, the last replacement was healthy this long after the last failover. */
+    minutes: (Math.max(last.atMs, ...following.map(({ healthyAtMs }) => healthyAtMs)) - last.atMs) / MINUTE_MS,
     /** On average, an allocation spent this long outside the database's zone. */
     minutesAway: awayMs / MINUTE_MS,
     /** This share of the allocations is outside the database's zone at the end. */
     leftShare: shareOutside(last.zone),
     stops: stops.length,
-    futileStops: sum(stops.map(({ to, healthyAtMs }) => Number(zoneOf(to) !== zoneWhenStopped(healthyAtMs)))),
+    futileStops: stops.filter(
+      ({ to, relief, healthyAtMs }) => relief === "miss" || zoneOf(to) !== zoneWhenStopped(healthyAtMs),
+    ).length,
   };
 }
 

@@ -1,5 +1,6 @@
 /** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
 import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/steering/calls.js";
+import { readLedger } from "../../../src/features/steering/ledger.js";
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../../src/features/steering/planner/move-planner.js";
 import { DependentJobs } from "../../../src/features/steering/moves/dependent-jobs.js";
@@ -18,6 +19,8 @@ export interface Stop {
   allocation: number;
   from: number;
   to: number | undefined;
+  /** Present if the leader gave crowding as its reason, and the client did run at least two and half of the group. */
+  relief?: "gain" | "miss";
   /** The replacement is healthy from this monotonic time on. */
   healthyAtMs: number;
 }
@@ -126,8 +129,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
     Type: "service",
     Version: 0,
     Datacenters: [datacenter],
-    // These clusters measure the ranks, so nothing else must cause a stop.
-    Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true", ibrl_rebalance: "false" },
+    Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "true" },
     TaskGroups: [
       {
         Name: "web",
@@ -155,12 +157,18 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
       const [jobId = "", index] = id.split("/");
       const [job, allocation] = [jobs.get(jobId) as Job, Number(index)];
       const from = scheduler.nodesOf(job)[allocation] as number;
+      const { move } = (await readLedger(running.kv, "dc1")).ledger;
+      const crowd = scheduler.countOn(from, job);
+      const isRelief = move?.goal === "crowding" && crowd >= 2 && 2 * crowd >= job.count;
       scheduler.replace(job, allocation);
+      const to = scheduler.nodesOf(job)[allocation];
+      const hasEvenedOut = to !== undefined && scheduler.countOn(to, job) < crowd;
       stops.push({
         job,
         allocation,
         from,
-        to: scheduler.nodesOf(job)[allocation],
+        to,
+        ...(isRelief && { relief: hasEvenedOut ? "gain" : "miss" }),
         healthyAtMs: time.monoMs() + healthyAfterMs,
       });
     },

@@ -34,7 +34,7 @@ export async function playEqualSites(seed: number): Promise<{ hasLostBestRank: b
     const clients = await running.nextEpoch(absent);
     outcome.hasLostBestRank ||= clients.some(({ rank }, i) => first[i]?.rank === RANK.best && rank !== RANK.best);
     const stops = await follow(running, scheduler, 6 * MINUTE_MS);
-    outcome.stops += stops.filter(({ from }) => first[from]?.rank === RANK.best).length;
+    outcome.stops += stops.filter(({ from, relief }) => relief === undefined && first[from]?.rank === RANK.best).length;
   }
   return outcome;
 }
@@ -65,7 +65,7 @@ export async function playFailover(seed: number) {
     ranked: meanCost(moved, following, costs),
     best: meanCost(byHand, following, costs),
     stops: stops.length,
-    futileStops: stops.filter(({ from, to }) => !gains(from, to)).length,
+    futileStops: stops.filter(({ from, to, relief }) => (relief ? relief === "miss" : !gains(from, to))).length,
   };
 }
 

@@ -189,8 +189,6 @@ export class ShapeLab extends InstallLab {
         count = ${count}
         meta {
           ibrl_min_healthy = "${Math.min(2, count - 1)}"
-          # Each allocation must move only once, even if two land on one client.
-          ibrl_rebalance = "false"
           ${meta}
         }
         ${group}
