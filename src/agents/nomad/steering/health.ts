@@ -35,6 +35,8 @@ export interface HealthRules {
   services: readonly DeclaredService[];
   /** True if the group has several allocations and services, but no check. A Connect proxy checks only itself. */
   isUnchecked: boolean;
+  /** How long a task must have run because no check shows when it begins to listen, or else 0. */
+  uncheckedWaitMs: number;
   minHealthyMs: number;
   healthyDeadlineMs: number;
   /** The sum of all delays and kill timeouts, because Nomad stops some tasks only after others. */
@@ -42,7 +44,7 @@ export interface HealthRules {
 }
 
 /** Without a check, nothing shows when a server begins to listen, so its task must have run for this long. */
-export const UNCHECKED_WAIT_MS = 120_000;
+const UNCHECKED_WAIT_MS = 120_000;
 
 /** The inputs of NomadCheckID in Nomad's nomad/structs/checks.go, which include neither the service nor its port. */
 const CHECK_ID_FIELDS = [
@@ -80,8 +82,13 @@ const service = json.mapped(
 const services = json.at("Services", json.arrayOrEmpty(service));
 const durationMs = json.mapped(json.withDefault(json.number, 0), (nanoseconds) => nanoseconds / 1e6);
 const shutdownDelayMs = json.at("ShutdownDelay", durationMs);
+const ports = json.arrayOrEmpty(json.anyObject);
+const hasPort = json.mapped(json.arrayOrEmpty(json.object({ DynamicPorts: ports, ReservedPorts: ports })), (networks) =>
+  networks.some((one) => one.DynamicPorts.length + one.ReservedPorts.length > 0),
+);
 const task = json.object({
   name,
+  hasPort: json.at("Resources.Networks", hasPort),
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
   services,
@@ -92,6 +99,7 @@ const task = json.object({
 const taskGroup = json.object({
   tasks: json.at("Tasks", json.arrayOrEmpty(task)),
   count: json.at("Count", json.count),
+  hasPort: json.at("Networks", hasPort),
   services,
   shutdownDelayMs,
   minHealthyMs: json.at("Update.MinHealthyTime", durationMs),
@@ -104,12 +112,16 @@ export function decodeHealthRules(document: json.JsonObject): HealthRules {
     .filter(({ hook, isSidecar }) => hook !== "poststop" && (hook !== "prestart" || isSidecar))
     .map((one) => ({ name: one.name, mayFinish: one.hook === "poststart" && !one.isSidecar, services: one.services }));
   const declared = [group, ...tasks].flatMap((level) => level.services);
-  const isUnchecked = group.count > 1 && declared.length > 0 && declared.every(({ checks }) => checks.length === 0);
+  const lacksCheck = group.count > 1 && declared.every(({ checks }) => checks.length === 0);
+  const isUnchecked = lacksCheck && declared.length > 0;
+  const listens = declared.length > 0 || [group, ...group.tasks].some((level) => level.hasPort);
+  const uncheckedWaitMs = lacksCheck && listens ? UNCHECKED_WAIT_MS : 0;
   return {
     tasks,
     services: group.services,
     isUnchecked,
-    minHealthyMs: Math.max(group.minHealthyMs, isUnchecked ? UNCHECKED_WAIT_MS : 0),
+    uncheckedWaitMs,
+    minHealthyMs: Math.max(group.minHealthyMs, uncheckedWaitMs),
     healthyDeadlineMs: group.healthyDeadlineMs,
     maxShutdownMs: group.tasks.reduce(
       (sum, one) => sum + one.shutdownDelayMs + one.killTimeoutMs,

@@ -1,6 +1,6 @@
 /** Says how far a move has come, and whether its replacement has failed. It does no I/O. */
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
-import { type HealthRules, UNCHECKED_WAIT_MS } from "../../../agents/nomad/steering/health.js";
+import type { HealthRules } from "../../../agents/nomad/steering/health.js";
 import type { MovableGroup } from "../../../agents/nomad/steering/jobs.js";
 import type { HealthOf } from "../health/health.js";
 import { type StoredMove, CALL_LOST_AFTER_MS } from "../ledger.js";
@@ -84,8 +84,8 @@ function servesAsWell(replacement: GroupAllocation, { served }: StoredMove, heal
   return servedWorseBy(instances, expected).length === 0;
 }
 
-function deadlineMs({ healthyDeadlineMs, isUnchecked }: HealthRules): number {
-  return Math.max(MIN_HEALTHY_DEADLINE_MS, healthyDeadlineMs) + (isUnchecked ? UNCHECKED_WAIT_MS : 0);
+function deadlineMs({ healthyDeadlineMs, uncheckedWaitMs }: HealthRules): number {
+  return Math.max(MIN_HEALTHY_DEADLINE_MS, healthyDeadlineMs) + uncheckedWaitMs;
 }
 
 /** Returns the allocations that have taken a stopped one's place, including those that have ended. */

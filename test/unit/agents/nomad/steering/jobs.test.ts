@@ -49,6 +49,19 @@ describe("decodeMovableJob", () => {
     expect(decodeGroup(group).health).toMatchObject({ isUnchecked, minHealthyMs: isUnchecked ? 120_000 : 0 });
   });
 
+  const Networks = [{ DynamicPorts: [{ Label: "http" }], ReservedPorts: null }];
+
+  test.each([
+    { title: "a dynamic port", group: { Networks }, waitMs: 120_000 },
+    { title: "a static port", group: { Networks: [{ ReservedPorts: [{ Value: 53 }] }] }, waitMs: 120_000 },
+    { title: "a port in a task's resources", group: { Tasks: [{ Resources: { Networks } }] }, waitMs: 120_000 },
+    { title: "a network without ports", group: { Networks: [{ Mode: "bridge" }] }, waitMs: 0 },
+    { title: "a port and a check", group: { Networks, Services: [{ Checks: [{}] }] }, waitMs: 0 },
+  ])("a group with $title may move, and its tasks must have run for $waitMs ms", ({ group, waitMs }) => {
+    const expected = { isUnchecked: false, uncheckedWaitMs: waitMs, minHealthyMs: waitMs };
+    expect(decodeGroup(group).health).toMatchObject(expected);
+  });
+
   test.each([
     { call: 'service "api"', service: {}, restarts: true },
     { call: 'nomadService "api"', service: { Provider: "nomad" }, restarts: true },
