@@ -56,8 +56,17 @@ export function withAttempt(move: NextMove): Attempt[] {
   const review = { ...observed, goal, layout: layoutOf(allocation.group, observed) as Review["layout"] };
   const { shortOfGoal, choices } = chancesOf(client, review);
   const attempt: Attempt = {
-    ...{ namespace, jobId, jobVersion, group: allocation.group, rulesHash: group.rulesHash, goal: goal.name },
-    ...{ atMs: observed.nowMs, allocationId: allocation.id, clientId: client.id, rank, target: targets[0] ?? "" },
+    namespace,
+    jobId,
+    jobVersion,
+    group: allocation.group,
+    rulesHash: group.rulesHash,
+    goal: goal.name,
+    atMs: observed.nowMs,
+    allocationId: allocation.id,
+    clientId: client.id,
+    rank,
+    target: targets[0] ?? "",
     ...omitUndefined({ serviceId: observed.targetOf(policy)?.id, missedAtMs: last?.missedAtMs }),
     ...(last?.hasFailed && goal.urgency !== "urgent" && { hasFailed: true }),
     result: "open",
@@ -114,6 +123,7 @@ export function hasGained(attempt: Attempt, observed: ObservedJob): boolean | un
   return result === "open" ? undefined : result === "gain";
 }
 
+/** Decides the result once Nomad has placed the replacement. Only a failure can change it later. */
 function judge(attempt: Attempt, review: Review): Attempt {
   const { goal, layout, all, clients, nowMs } = review;
   const { result, misses, atMs } = attempt;
