@@ -10,6 +10,8 @@ import type { Layout, Measure, Standing } from "./measures.js";
 export interface Goal {
   /** The ledger stores the name, and the API and a metric show it. */
   name: string;
+  /** The reason in the web UI's table of moves. */
+  label: string;
   /** Returns undefined if the goal is no concern of the group. */
   measure: (layout: Layout) => Measure | undefined;
   /** Any move but an urgent one is optional. Rebalancing also has a key of its own, and waits for a calm cluster. */
@@ -49,6 +51,7 @@ const hadRank = ({ rank, policy }: RankedAllocation) => `Its node had rank ${ran
 export const GOALS: readonly Goal[] = [
   {
     name: "faulty", // No allocation runs on a poor or refused client.
+    label: "poor or refused node",
     measure: measures.faultyClients,
     urgency: "urgent",
     wait: "allocation",
@@ -58,6 +61,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "near", // At least half of the group runs in the target's zone.
+    label: "too few near the target",
     measure: measures.tooManyFar,
     urgency: "urgent",
     wait: "allocation",
@@ -68,6 +72,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "far", // At most three quarters do.
+    label: "too many near the target",
     measure: measures.tooManyNear,
     urgency: "can-wait",
     wait: "one-target",
@@ -78,6 +83,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "rank", // Each allocation has the best rank that its affinities tell apart.
+    label: "better rank",
     measure: measures.worseRanks,
     urgency: "urgent",
     wait: "allocation",
@@ -87,6 +93,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "spread", // The group is spread out as its own spread blocks ask.
+    label: "uneven spread",
     measure: measures.ownSpreads,
     urgency: "rebalancing",
     wait: "most-targets",
@@ -97,6 +104,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "crowding", // No client runs half of the group while an equally good one runs none.
+    label: "crowded client",
     measure: measures.crowding,
     urgency: "rebalancing",
     wait: "most-targets",

@@ -5,22 +5,13 @@ import type { StoredDocument } from "../../../placement/stored-records.js";
 import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
 import type { Ledger, LedgerAction } from "../../ledger.js";
 import { jobText } from "../../moves/move-step.js";
+import { goalNamed } from "../../planner/goals.js";
 import { withArchive } from "../../round/history.js";
 import { groupKey } from "./allocations.js";
 import type { PageMove } from "./fields.js";
 
 /** Each poll sends all rows. This many hold a round of 200 jobs. */
 const MAX_ROWS = 500;
-
-/** The keys are the names in planner/goals.ts. A move without one of them is shown with its stored sentence. */
-const GOAL_WORDS: Readonly<Record<string, string>> = {
-  faulty: "poor or refused node",
-  near: "too few near the target",
-  far: "too many near the target",
-  rank: "better rank",
-  spread: "uneven spread",
-  crowding: "crowded client",
-};
 
 const OUTCOME_WORDS: Readonly<Record<NonNullable<LedgerAction["outcome"]>, string>> = {
   moving: "moving",
@@ -62,7 +53,7 @@ function moveRow(action: LedgerAction, labels: ReadonlyMap<string, string>): Pag
     label: name ? (labels.get(groupKey(name)) ?? jobText(name)) : (job ?? "unknown"),
     from: node,
     to: destination ?? to,
-    reason: what === "moved" ? "network fault" : (GOAL_WORDS[goal ?? ""] ?? reason ?? "unknown"),
+    reason: what === "moved" ? "network fault" : (goalNamed(goal)?.label ?? reason ?? "unknown"),
     outcome: isDryRun ? "dry run" : outcome ? OUTCOME_WORDS[outcome] : "unknown",
     look: outcome === "failed" ? "bad" : outcome === "missed" ? "degraded" : undefined,
   };
