@@ -91,6 +91,44 @@ describe("a move in the history", () => {
   });
 });
 
+describe("a ledger of release 0.14", () => {
+  test("keeps its history, and its move holds up the group until the replacement is healthy", async () => {
+    const { model, secondsUntilStop, replacementIn, history } = cluster();
+    model.killLeader();
+    model.addJobOnNodes("api", [3, 4, 1, 1], { ...FOLLOWS, group: { Affinities }, replacesOnNode: 2 });
+    await model.nomad().stopAllocation("default", "api-0");
+    const atMs = model.time.nowMs();
+    const name = { namespace: "default", jobId: "api", group: "web", allocationId: "api-0" };
+    const rankReason = "Its node had rank 3 by policy near.";
+    const reason = `Allocation api-0 of job api, group web. ${rankReason}`;
+    const actions = [
+      { atMs: atMs - 60_000, node: "node-4", what: "eligible", reason: "It is good again.", isDryRun: false },
+      { atMs, node: "node-3", what: "followed", reason, isDryRun: false, allocationId: "api-0" },
+    ];
+    const streak = { atMs, rulesHash: "89d68afe", target: "client-1", worseCopies: 2, moves: 1, misses: 1 };
+    const stored = {
+      version: 1,
+      notes: [],
+      replacing: [{ ...name, node: "node-3", atMs, isStopped: true, rankReason, goal: "rank", kind: "rank" }],
+      actions,
+      following: {
+        attempts: [{ ...name, jobVersion: 0, allocationName: "api-0", rank: 3, streak }],
+        stays: [{ allocationId: "api-0", goal: "rank", code: "moving", reason: "The allocation is being moved." }],
+        rebalancing: [{ namespace: "default", jobId: "shop", group: "web", rulesHash: "afd31e99", missesAtMs: [atMs] }],
+      },
+    };
+    await model.kv.kvPut(ledgerKey("dc1"), JSON.stringify(stored));
+    model.startFollowingLeader();
+    await model.passSeconds(240);
+    expect((await model.ledger()).replacing).toMatchObject([name]);
+    replacementIn("api").isHealthy = true;
+    await secondsUntilStop("api");
+    expect(model.calls).toEqual(["stop api-0", "stop api-1"]);
+    const ended = { ...actions[1], ...name, goal: "rank", destination: "node-2", outcome: "done" };
+    expect((await history()).slice(0, 2)).toEqual([actions[0], ended]);
+  });
+});
+
 describe("a failed replacement of rebalancing", () => {
   test.each([
     { title: "a group of three", onNodes: [1, 1, 2], withinSeconds: 100 },
