@@ -14,7 +14,11 @@ const withoutNomad = { guard: someGuard({ readers: { refusalOf: () => Promise.re
 async function listOverGrpc(options: Parameters<typeof grpcOptions>[0], timeoutMs = 10_000) {
   const api = new GrpcApi(grpcOptions(options));
   const address = `127.0.0.1:${(await api.start()).port}`;
-  return listCluster({ address, headers, timeoutMs }).finally(() => api.close(0));
+  try {
+    return await listCluster({ address, headers, timeoutMs });
+  } finally {
+    await api.close(0);
+  }
 }
 
 describe.each([

@@ -191,7 +191,11 @@ describe("defaultSidecarRules beside a program that says that it is `hypercore d
     const child = spawn(process.execPath, ["-e", "process.stdin.resume()", ...words]);
     await once(child, "spawn");
     run.record(Number(child.pid));
-    await act().finally(() => run.remove());
+    try {
+      await act();
+    } finally {
+      await run.remove();
+    }
   }
 
   test("calls nothing if this user has started no local cluster", async () => {
