@@ -116,7 +116,7 @@ async function removeMeasurements(connections: Connections, held: HeldClients, {
  * Without --purge, a client that is down keeps its volume, because it may only be switched off. So does one that Nomad
  * has removed, but only -force deletes that volume.
  */
-async function removeVolumes({ nomad }: Connections, held: HeldClients, purges: boolean): Promise<Leftover[]> {
+export async function removeVolumes({ nomad }: Connections, held: HeldClients, purges: boolean): Promise<Leftover[]> {
   const { volumes } = nomad;
   const known = new Set((await nomad.clients()).map(({ id }) => id));
   const down = { what: "Some clients are down and still have volumes. When they are back", commands: [] as string[] };

@@ -45,7 +45,7 @@ const REASONS = {
       `The job's last update has failed or was rejected, and a move would start that version again. Run \`${revert}\`, or deploy a version that works.`,
     "deployment-blocked": ({ groups }: { groups: readonly string[] }) =>
       `The job's deployment cannot end, because Nomad finds no node for the ${groups.length === 1 ? "group" : "groups"} ${someNames(groups)}. ` +
-      "`nomad job status` shows why. Make room, or submit the job with a count of 0 there.",
+      "`nomad job status JOB` shows why. Make room, or submit the job with a count of 0 there.",
     "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
@@ -90,8 +90,8 @@ const REASONS = {
     "poor-node-chosen": ({ untilMs }: { untilMs: number }, nowMs) =>
       "Nomad placed the last replacement on a node of rank 6 (poor) or 9 (refused) again, " +
       `so the leader waits until ${formatUtcTime(untilMs, nowMs)} UTC. ` +
-      "The usual cause is the job's own spread block, or outdated affinity and spread blocks from `hypercore " +
-      "policy render`.",
+      "The usual cause is the job's own spread block, or outdated affinity and spread blocks from " +
+      "`hypercore policy render POLICY`.",
     "no-lasting-gain": ({ moves }: { moves: number }) =>
       `The allocation moved ${moves} times without a lasting improvement, so it stays. Its own traffic might worsen the rank of each node that it runs on.`,
   },
@@ -158,7 +158,7 @@ const REASONS = {
       "`hypercore cluster metrics` shows why.",
     "network-fault": () =>
       "Rebalancing is on hold during and shortly after a network fault that affects the job's clients. " +
-      "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add --accept`.",
+      "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add NODE --accept`.",
     "waiting-to-rebalance": ({ untilMs, node }: { untilMs: number; node: string | undefined }, nowMs) =>
       `IBRL rebalances the group after ${formatUtcTime(untilMs, nowMs)} UTC, ` +
       (node === undefined ? "if it stays uneven." : `if ${node} stays healthy until then.`),
@@ -269,7 +269,7 @@ function tooManyMissesText({
   return (
     `${misses}, and a replacement failed. The leader tries to spread the group out again after the job's next ` +
     "deployment. If the job cannot run outside the target's zone, exclude those nodes with a constraint, " +
-    "or use the output of `hypercore policy render --no-spread`."
+    "or use the output of `hypercore policy render POLICY --no-spread`."
   );
 }
 
@@ -279,7 +279,7 @@ function noShutdownDelayText(reason: { service: string; task?: string | undefine
   return (
     `The service "${service}" has no effective shutdown_delay, so a move could make requests fail. ` +
     `Add shutdown_delay = "${CALLER_NOTICE_MS / 1_000}s" to ${place}. Adding it restarts nothing.` +
-    (canBeMarked ? " After `hypercore install --rebalance`, the group needs no delay." : "")
+    (canBeMarked ? " After `hypercore install --rebalance NAMESPACE`, the group needs no delay." : "")
   );
 }
 
