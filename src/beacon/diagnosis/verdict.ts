@@ -139,6 +139,19 @@ export function clusterHealthOf(inputs: ClusterHealthInputs): ClusterHealth {
   return summaryOf({ ...diagnosis, findings, suspects: [...diagnosis.suspects, ...clearing] }, history, inputs);
 }
 
+/**
+ * Leaves the last links of a clearing node as they are. Incidents have their own wait for such links, and a second one
+ * would delay the message about a link that stays dead.
+ */
+export function healthForIncidentsOf(inputs: ClusterHealthInputs): ClusterHealth {
+  const diagnosis = diagnoseCluster(inputs);
+  return summaryOf(
+    diagnosis,
+    historyOf(inputs.nodes, { missed: diagnosis.missed, findings: [] }, inputs.nowMs),
+    inputs,
+  );
+}
+
 /** Avoids the cost of the history. The last links of a clearing node therefore keep findings of their own. */
 export function currentHealthOf(inputs: ClusterHealthInputs): CurrentHealth {
   return summaryOf(diagnoseCluster(inputs), { ended: [], outageStartsMs: new Map() }, inputs);

@@ -4,7 +4,7 @@ import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { isStillReported } from "../../beacon/diagnosis/summary/watched-hosts.js";
-import { clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { healthForIncidentsOf } from "../../beacon/diagnosis/verdict.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { endedFaultsOf } from "../../beacon/incidents/relation.js";
 import { CLOSED_GROUP_WAIT_MS } from "../../beacon/incidents/waits.js";
@@ -26,7 +26,7 @@ import type { WriterDeps } from "./writer.js";
 /** The actions of --nomad-eligibility only annotate an incident, so every third round is soon enough to read them. */
 const LEDGER_INTERVAL_MS = 15_000;
 
-export function clusterObserver(core: Core, diagnose = clusterHealthOf): WriterDeps["observe"] {
+export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): WriterDeps["observe"] {
   const { view, watch, self } = core;
   const { clock } = core.runtime;
   const readActions = actionReader(core);

@@ -2,7 +2,7 @@
 import { Registry } from "prom-client";
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import type { Finding } from "../../../src/beacon/diagnosis/findings.js";
-import { type ClusterHealth, clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
+import { type ClusterHealth, healthForIncidentsOf } from "../../../src/beacon/diagnosis/verdict.js";
 import { type LinkView, measuredLinks } from "../../../src/beacon/quality/links.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import type { Core } from "../../../src/feature.js";
@@ -87,7 +87,7 @@ class Stage {
       }
       this.#views = viewsAt(story, minute);
       this.#links = measuredLinks(this.#views, msOf(minute));
-      this.#verdict = clusterHealthOf({ nodes: this.#views, links: this.#links, silent: [], nowMs: msOf(minute) });
+      this.#verdict = healthForIncidentsOf({ nodes: this.#views, links: this.#links, silent: [], nowMs: msOf(minute) });
       named.push(this.#verdict.faults.map(({ finding }) => finding).filter(({ level }) => level === "bad"));
       for (const node of SENDERS)
         if (!running.has(node) && !this.#has("writer-dies", node)) running.set(node, this.#start(node));
@@ -131,7 +131,7 @@ class Stage {
     };
     const core = this.#coreOf(node);
     const observe = clusterObserver(core, (inputs) =>
-      inputs.nodes === this.#views && inputs.silent.length === 0 ? this.#verdict : clusterHealthOf(inputs),
+      inputs.nodes === this.#views && inputs.silent.length === 0 ? this.#verdict : healthForIncidentsOf(inputs),
     );
     const { loops } = createIncidents(core, { incidents: true, webhook }, { post, observe });
     const stop = new AbortController();
