@@ -106,19 +106,14 @@ export const LONG_SUITES = [
     tests: long("leaks"),
   },
   {
-    name: "churn",
-    purpose: "Tests placement under random faults.",
+    name: "workloads",
+    purpose:
+      "Takes spawned workloads through random faults, a drain, a revert, scaling, outages of Nomad and a node's " +
+      "death. It also places them by price beside a placer of the last release.",
     needs: ["root"],
-    minutes: 10,
-    tests: long("churn"),
+    minutes: 25,
+    tests: long("churn", "repeated-failover", "nomad-outage", "prices"),
     env: { HYPERCORE_TEST_CHURN_MINUTES: "10" },
-  },
-  {
-    name: "failover",
-    purpose: "Takes workloads through a drain, a revert, scaling, outages of Nomad and a node's death.",
-    needs: [],
-    minutes: 10,
-    tests: long("repeated-failover", "nomad-outage"),
   },
   {
     name: "laptop",
@@ -138,29 +133,14 @@ export const LONG_SUITES = [
     tests: long("how-to"),
   },
   {
-    name: "workstation",
-    purpose:
-      "Tests `policy put` and `remove` without a sidecar, `--among` and the ranks of new clients, under a " +
-      "controller and with ACLs.",
-    needs: ["root", "micromamba"],
-    minutes: 8,
-    tests: long("workstation"),
-  },
-  {
-    name: "prices",
-    purpose: "Tests placement by price and failover beside a placer of the last release.",
-    needs: ["root"],
-    minutes: 5,
-    tests: long("prices"),
-  },
-  {
     name: "ranks",
     purpose:
-      "Tests `--nomad-policies` with stored policies, a leader of the last release, and without sidecars or " +
-      "Consul.",
-    needs: ["root"],
-    minutes: 5,
-    tests: long("ranks"),
+      "Tests ranks beside a leader of the last release and without Consul, the policy commands of a workstation, " +
+      "`--nomad-eligibility` with pools and volumes, and the ranks that new clients borrow.",
+    needs: ["root", "micromamba"],
+    minutes: 41,
+    gate: true,
+    tests: long("ranks", "workstation", "eligibility-pools", "borrowed-ranks"),
   },
   {
     name: "rank-writes",
@@ -173,19 +153,13 @@ export const LONG_SUITES = [
     tests: long("rank-writes", "job-histories"),
   },
   {
-    name: "database",
-    purpose: "Lets a job follow Patroni's primary across datacenters, with ACLs.",
-    needs: ["root", "micromamba", "Patroni"],
-    minutes: 10,
-    tests: long("database"),
-  },
-  {
     name: "database-hosts",
     purpose:
       "Takes a database's hosts without sidecars or labels through location, a failover, a firewall, loss, a " +
       "silence and death, after `hypercore install`.",
     needs: ["root", "micromamba"],
     minutes: 15,
+    gate: true,
     tests: long("database-hosts"),
   },
   {
@@ -199,49 +173,23 @@ export const LONG_SUITES = [
     name: "soak",
     purpose:
       "Runs `hypercore install` over the last release on a secured cluster, with jobs that follow a policy under a " +
-      "client's requests, and a fault every ten minutes. It has the first three of the nine faults.",
+      "client's requests, and a fault every ten minutes. It has the first three of the nine faults. With " +
+      "`HYPERCORE_TEST_SOAK_MINUTES=90` it has all, and checks that memory stays flat. 10080 makes it last a week.",
     needs: ["root", "micromamba"],
     minutes: 40,
     gate: true,
-    tests: long("soak"),
-    env: { HYPERCORE_TEST_SOAK_MINUTES: "30" },
-  },
-  {
-    name: "full-soak",
-    purpose:
-      "Runs the soak with all nine faults, and checks that memory stays flat. `HYPERCORE_TEST_SOAK_MINUTES=10080` " +
-      "makes it last a week.",
-    needs: ["root", "micromamba"],
-    minutes: 100,
     tests: long("soak"),
   },
   {
     name: "following",
     purpose:
-      "Tests which allocations follow the ranks, with zones as Nomad datacenters, spreads, mounts and a faulty " +
-      "node.",
-    needs: ["root"],
-    minutes: 8,
+      "Lets jobs follow Patroni, Redis with Sentinel and a DNS name side by side, between zones 0.5 ms apart and " +
+      "under requests. It includes a dry run, failing checks, the death of the leader's Nomad agent, and a zone's " +
+      "loss of power.",
+    needs: ["root", "micromamba", "Patroni", "redis-server", "redis-sentinel", "dnsmasq-base"],
+    minutes: 20,
+    gate: true,
     tests: long("following"),
-  },
-  {
-    name: "job-constraints",
-    purpose:
-      "Runs the cures of `cluster explain` for classes and pools on Nomad 1.11.3, with a canary and a job with " +
-      "Consul Connect.",
-    needs: ["root", "micromamba"],
-    minutes: 8,
-    tests: long("job-constraints"),
-  },
-  {
-    name: "close-zones",
-    purpose:
-      "Lets jobs follow Patroni and a DNS name between zones 0.5 ms apart, with busy CPUs, and then powers off a " +
-      "zone. `HYPERCORE_TEST_BUSY_MINUTES` and `HYPERCORE_TEST_BUSY_LOOPS` set the load.",
-    needs: ["root", "micromamba", "Patroni", "dnsmasq-base"],
-    minutes: 45,
-    alone: true,
-    tests: long("close-zones"),
   },
   {
     name: "zone-loss",
@@ -284,77 +232,36 @@ export const LONG_SUITES = [
     tests: long("hard-outages"),
   },
   {
-    name: "safe-moves",
-    purpose:
-      "Breaks checks, a disk and the Nomad agent of the leader while jobs follow a database under requests, after " +
-      "`hypercore install`.",
-    needs: ["root", "micromamba"],
-    minutes: 30,
-    tests: long("safe-moves"),
-  },
-  {
     name: "first-policy",
     purpose:
-      "Makes the usual mistakes of a first policy, follows each piece of advice, and fails over with one client in " +
-      "each zone.",
+      "Makes the usual mistakes of a first policy, follows each piece of advice, names each kind of target, and " +
+      "fails over with one client in each zone.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 18,
+    gate: true,
     tests: long("first-policy"),
-  },
-  {
-    name: "primaries",
-    purpose:
-      "Takes a database whose replicas only warn through an outage, a second host and a failover, with its message. " +
-      "It also disconnects the client of a service in Nomad's registry.",
-    needs: ["root", "micromamba"],
-    minutes: 10,
-    tests: long("primaries"),
-  },
-  {
-    name: "dry-run",
-    purpose:
-      "Follows the manual's recipe for Redis with Sentinel, and compares a job in a dry run with a following twin " +
-      "through a failover and a change of the leader.",
-    needs: ["root", "micromamba", "redis-server", "redis-sentinel"],
-    minutes: 10,
-    tests: long("dry-run"),
   },
   {
     name: "shape-table",
     purpose:
-      "Takes 37 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
-      "warnings of each. It repeats four with a token that lacks `service:read`. CI runs its short form on Nomad " +
-      "1.11.3, and this suite repeats that on 1.6.3.",
+      "Takes 38 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
+      "warnings of each. CI runs its short form.",
     needs: ["root", "micromamba"],
-    minutes: 55,
+    minutes: 30,
+    gate: true,
     alone: true,
-    tests: [...long("shape-table"), "test/integration/shape-table.test.ts"],
-    env: { HYPERCORE_TEST_PINNED_NOMAD: "1" },
-  },
-  {
-    name: "switchovers",
-    purpose:
-      "Lets groups of three, two and one follow three switchovers of Patroni with the shipped waits, and hands over " +
-      "to the last release.",
-    needs: ["root", "micromamba", "Patroni"],
-    minutes: 40,
-    tests: long("switchovers"),
+    tests: long("shape-table"),
   },
   {
     name: "job-shapes",
     purpose:
-      "Takes twelve shapes of job files with ranks through redeploy, scale, revert and drain, and lets one follow " +
-      "its database.",
-    needs: ["root"],
+      "Runs the fixes of `cluster explain` for classes and pools, and takes twelve shapes of job files through " +
+      "redeploy, scale, revert and drain. Moves then meet a hand-over to the last release, and a client where " +
+      "nothing starts.",
+    needs: ["root", "micromamba"],
     minutes: 20,
+    gate: true,
     tests: long("job-shapes"),
-  },
-  {
-    name: "eligibility-pools",
-    purpose: "Tests `--nomad-eligibility` with node pools, Nomad datacenters and volumes.",
-    needs: [],
-    minutes: 10,
-    tests: long("eligibility-pools"),
   },
   {
     name: "deployed",
@@ -378,10 +285,10 @@ export const LONG_SUITES = [
     name: "servers",
     purpose:
       "Tests dead and leaving Consul servers, a lost quorum and a power cut, on two versions of Consul beside " +
-      "the last release.",
+      "the last release. No sidecar may forget its peers while a restarted leader replays its Raft log.",
     needs: ["root", "micromamba"],
-    minutes: 30,
-    tests: long("servers"),
+    minutes: 33,
+    tests: long("servers", "raft-replay"),
   },
   {
     name: "outages",
@@ -420,19 +327,13 @@ export const LONG_SUITES = [
   },
   {
     name: "causes",
-    purpose: "Tests a flapping carrier, a full send queue, a download and CRC errors side by side.",
+    purpose:
+      "Tests a flapping carrier, a full send queue, a download and CRC errors side by side, and then blocked server " +
+      "ports, TCP faults, traces and the report.",
     needs: ["root"],
-    minutes: 5,
+    minutes: 13,
     alone: true,
-    tests: long("causes"),
-  },
-  {
-    name: "reach",
-    purpose: "Tests blocked server ports, TCP faults, traces and the report.",
-    needs: ["root"],
-    minutes: 8,
-    alone: true,
-    tests: long("reach"),
+    tests: long("causes", "reach"),
   },
   {
     name: "scans",
@@ -457,14 +358,6 @@ export const LONG_SUITES = [
     tests: long("consul-faults"),
   },
   {
-    name: "raft-replay",
-    purpose:
-      "Restarts Consul's leader and slows it down while it replays its Raft log. No sidecar may forget its peers.",
-    needs: [],
-    minutes: 3,
-    tests: long("raft-replay"),
-  },
-  {
     name: "journey",
     purpose:
       "Follows `hypercore install` on Nomad 1.11.3 with ACLs and TLS through a reboot, new and replaced clients and " +
@@ -477,21 +370,25 @@ export const LONG_SUITES = [
   {
     name: "other-installs",
     purpose:
-      "Updates installs of releases 0.8 and 0.10, changes a CA, installs without ACLs and on Nomad 1.6.3, and reboots " +
-      "clients. A pipeline then meets proxies, a runner without npm and a forgotten volume.",
+      "Updates installs of releases 0.8 and 0.10, changes a CA, installs without ACLs and on Nomad 1.6.3, and " +
+      "reboots clients. A pipeline then meets proxies, a runner without npm and a forgotten volume. It also repeats " +
+      "CI's short form of `shape-table` on Nomad 1.6.3.",
     needs: ["root", "micromamba", "nginx", "tinyproxy-bin"],
-    minutes: 35,
-    tests: long("install-again", "install-elsewhere", "install-pipeline", "reboot"),
+    minutes: 45,
+    tests: [
+      ...long("install-again", "install-elsewhere", "install-pipeline", "reboot"),
+      "test/integration/shape-table.test.ts",
+    ],
+    env: { HYPERCORE_TEST_PINNED_NOMAD: "1" },
   },
   {
     name: "replaced-clients",
     purpose:
       "Replaces all four clients twice after one `hypercore install --url`, under requests, and checks the job, the " +
-      "messages and the bill. Then it breaks the URL. A second file replaces the clients of a default install, " +
-      "which borrow their ranks.",
+      "messages and the bill. Then it breaks the URL.",
     needs: ["root", "micromamba"],
-    minutes: 58,
-    tests: long("replaced-clients", "replaced-clients-default"),
+    minutes: 40,
+    tests: long("replaced-clients"),
   },
   {
     name: "failed-updates",
@@ -507,29 +404,20 @@ export const LONG_SUITES = [
     name: "controller",
     purpose:
       "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
-      "release, ranks, a failover, and the status line without a leader.",
-    needs: [],
-    minutes: 10,
+      "release, ranks, a failover, the status line without a leader, and a token that lacks `service:read`.",
+    needs: ["root", "micromamba"],
+    minutes: 20,
     gate: true,
-    tests: long("controller"),
+    tests: long("controller", "hidden-services"),
   },
   {
     name: "own-failures",
     purpose:
-      "Revokes tokens, evicts a sidecar, stops the controllers and pauses moves after `hypercore install`, and " +
-      "checks the status line, a webhook and Prometheus.",
+      "Revokes tokens, evicts a sidecar, stops the controllers and a Consul agent, and pauses moves after " +
+      "`hypercore install`. It checks the status line, a webhook and Prometheus.",
     needs: ["root", "micromamba"],
-    minutes: 60,
+    minutes: 65,
     tests: long("own-failures"),
-  },
-  {
-    name: "notices",
-    purpose:
-      "Checks the warnings of `cluster explain`, provokes the four notices after `hypercore install`, restarts a " +
-      "Consul agent, changes the leader and repairs all.",
-    needs: ["root", "micromamba"],
-    minutes: 60,
-    tests: long("notices"),
   },
   {
     name: "recovery",
@@ -541,13 +429,11 @@ export const LONG_SUITES = [
     tests: long("recovery"),
   },
   {
-    name: "local-zones",
-    purpose:
-      "Lets the example job follow three failovers of `dev --zones`, and kills the primary's node. It also runs " +
-      "`dev --try-job`.",
+    name: "local-cluster",
+    purpose: "Kills the primary's node of `dev --zones`, and runs `dev --try-job`.",
     needs: ["root"],
-    minutes: 15,
-    tests: long("local-zones", "try-job"),
+    minutes: 5,
+    tests: long("local-cluster"),
   },
   {
     name: "web-ui",

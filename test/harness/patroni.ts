@@ -14,17 +14,12 @@ export const whyNoPatroni = ["/usr/bin/patroni", "/usr/lib/python3/dist-packages
   ? null
   : "needs the Debian packages patroni, python3-consul and postgresql";
 
-/** If `env` has a Consul token, Consul also has mTLS, with the files of a JobLab in `folder`. */
-interface PatroniLab extends Pick<JobLab, "space" | "folder" | "env"> {
-  node(index: number): { name: string };
-}
-
 export class Patroni {
   /** PostgreSQL refuses to run as root, so this directory belongs to its own user. */
   readonly #folder = testRunFolder();
   readonly #members: ManagedProcess[] = [];
 
-  constructor(private readonly lab: PatroniLab) {}
+  constructor(private readonly lab: JobLab) {}
 
   /** The first member becomes the primary. */
   async add(index: number): Promise<void> {

@@ -8,11 +8,11 @@ import { ManagedProcess } from "../../src/dev/agents/managed-process.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { RunFolder } from "../../src/dev/run-folder.js";
 import { builtProject, type Finished } from "./built-cli.js";
-import { failureDiagnostics, quiet } from "./cluster.js";
+import { eventually, failureDiagnostics, quiet } from "./cluster.js";
 import { FOLDER_PREFIX, newerNomad } from "./job-lab.js";
 import { type Host, Lab } from "./lab.js";
 import { ranksOf } from "./readers.js";
-import { ZonedLab } from "./zoned-lab.js";
+import { PATIENTLY, ZonedLab } from "./zoned-lab.js";
 
 export interface PricedClient {
   /** The price is in US dollars per GB. */
@@ -22,11 +22,13 @@ export interface PricedClient {
 }
 
 export class PricedLab {
+  readonly #controllers: ManagedProcess[] = [];
+
   private constructor(
     /** This object submits and lists the jobs. Its zones have no meaning here. */
     readonly jobs: ZonedLab,
     private readonly workstation: Host,
-    private readonly controller: ManagedProcess,
+    private readonly controllerFlags: readonly string[],
   ) {}
 
   /** Uses Nomad 1.11.3, unless NOMAD_BIN names another. */
@@ -57,25 +59,39 @@ export class PricedLab {
     const [first, workstation] = [lab.hosts[0], lab.hosts.at(-1)] as [Host, Host];
     workstation.env["CONSUL_HTTP_ADDR"] = `${first.address}:8500`;
     workstation.env["NOMAD_ADDR"] = `http://${first.address}:4646`;
-    const stateFlag = `--state-dir=${join(folder.path, "controller")}`;
-    const [command = "", ...args] = [...first.space.prefix, process.execPath, programs.hypercore];
-    const controller = new ManagedProcess({
-      name: "controller",
-      command,
-      args: [...args, "controller", stateFlag, ...controllerFlags],
-      env: first.env,
-      cwd: folder.path,
-      logFile: join(folder.path, "controller.log"),
-      run: folder,
-    });
-    await controller.start();
-    failureDiagnostics.add(async () => controller.tail(20));
-    return new PricedLab(new ZonedLab(lab, nomadPath), workstation, controller);
+    const priced = new PricedLab(new ZonedLab(lab, nomadPath), workstation, controllerFlags);
+    await priced.startController();
+    return priced;
   }
 
   async end(): Promise<void> {
-    await this.controller.stop();
+    for (const controller of this.#controllers) await controller.stop();
     await this.jobs.lab.end();
+  }
+
+  /** Adds a controller of the release in `project` on the first host. It waits for the lock until the older ones stop. */
+  async startController(project = builtProject()): Promise<void> {
+    const { leader: host, lab } = this.jobs;
+    const name = `controller-${this.#controllers.length}`;
+    const program = [process.execPath, join(project, "bin/run.js"), "controller"];
+    const [command = "", ...args] = [...host.space.prefix, ...program, `--state-dir=${join(lab.folder.path, name)}`];
+    const controller = new ManagedProcess({
+      name,
+      command,
+      args: [...args, ...this.controllerFlags],
+      env: host.env,
+      cwd: lab.folder.path,
+      logFile: join(lab.folder.path, `${name}.log`),
+      run: lab.folder,
+    });
+    this.#controllers.push(controller);
+    await controller.start();
+    failureDiagnostics.add(async () => controller.tail(20));
+    await eventually(() => expect(controller.tail(50)).toContain("controller ready"), PATIENTLY);
+  }
+
+  async stopOldestController(): Promise<void> {
+    await this.#controllers.find(({ running }) => running)?.stop();
   }
 
   /** Returns one character for each client: the rank that Nomad shows, or "-". */

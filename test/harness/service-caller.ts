@@ -39,7 +39,6 @@ export async function runWebJobWith(
     group "${name}" {
       count          = ${count}
       shutdown_delay = "10s"
-      ${count === 2 ? 'meta { ibrl_min_healthy = "1" }' : ""}
       ${count === 2 && !hasSpread ? "constraint { distinct_hosts = true }" : ""}
       ${maxPerNode === undefined ? "" : nodeLimit}
       network {

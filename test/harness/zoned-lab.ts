@@ -2,7 +2,7 @@
  * Runs a lab whose Nomad clients are in two or three zones, with a real delay between them. Zone b has the manual's prices of
  * AWS, and the others those of Google Cloud. The first host is the placement leader, and ranks by near-db and cost-optimized.
  */
-import { readFileSync, writeFileSync } from "node:fs";
+import { writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { NomadAgent } from "../../src/dev/agents/nomad-agent.js";
 import { findBinary } from "../../src/dev/binaries/binaries.js";
@@ -22,7 +22,6 @@ export const FOLLOW_ANYWHERE = 'meta {\nibrl_follow_ranks = "true"\nibrl_cross_d
 export const ANY_CNI_VERSION = ["bridge", "firewall", "host-local", "loopback", "portmap"].map(
   (plugin) => `constraint {\nattribute = "\${attr.plugins.cni.version.${plugin}}"\noperator = "!="\nvalue = "none"\n}`,
 );
-const SAME_ZONE_MS = 10;
 export const PATIENTLY = { timeoutMs: 480_000, everyMs: 2_000 };
 
 export interface LabAllocation {
@@ -119,15 +118,6 @@ export class ZonedLab {
   async #putBehindWire(zone: AnyZone, oneWayMs: number): Promise<void> {
     const [first, ...others] = this.hostsIn(zone).map(({ space }) => space);
     await first?.formZone(others, 1_000 * oneWayMs);
-  }
-
-  /** Many jobs on one machine add milliseconds to every link. This stores a near-db that ignores them. */
-  async storeLenientPolicy(): Promise<void> {
-    const shipped = readFileSync(join(this.leader.project, "nomad/policies/near-db.json"), "utf8");
-    const policy = JSON.parse(shipped) as { scoring: { ranges: { link_ms: { best: number } } } };
-    policy.scoring.ranges.link_ms.best = SAME_ZONE_MS;
-    const { code, stderr } = await this.leader.run("policy", "put", this.#save("near-db.json", JSON.stringify(policy)));
-    if (code !== 0) throw new Error(stderr);
   }
 
   #save(name: string, text: string): string {

@@ -1,6 +1,6 @@
 /**
  * Runs the short form of test/long/shape-table.test.ts: some of its shapes, and a wait of 10 s before a move.
- * It uses Nomad 1.11.3. With HYPERCORE_TEST_PINNED_NOMAD=1, which the long suite `shape-table` sets, it uses 1.6.3.
+ * It uses Nomad 1.11.3. With HYPERCORE_TEST_PINNED_NOMAD=1, which the long suite `other-installs` sets, it uses 1.6.3.
  */
 import { findBinary } from "../../src/dev/binaries/binaries.js";
 import { quiet } from "../harness/cluster.js";

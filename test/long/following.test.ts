@@ -1,122 +1,281 @@
 /**
- * Tests on real Nomad which copies the leader stops, and what `cluster explain` says. Each zone is a Nomad datacenter
- * with a tariff of the manual, and the internet is cheaper in zone b. The tests build on each other.
+ * Lets jobs follow three databases side by side, as docs/how-to/run-near-a-database.md describes: Patroni, Redis with
+ * Sentinel, and a DNS name. It runs after `hypercore install` on Nomad 1.11.3, with ACLs and the shipped waits. The zones
+ * are about 0.5 ms apart, and are only Nomad datacenters, without prices or labels. The tests continue from one another.
+ *
+ *   no zone: node-1 (servers and workstation)
+ *   zone a:  node-2 and node-3 (clients), node-6 (databases, without Nomad)
+ *   zone b:  node-4 and node-5 (clients), node-7 (databases, without Nomad)
  */
+import { rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { JobExplanation } from "../../src/features/steering/explain/job-explanation.js";
-import { eventually, failureDiagnostics } from "../harness/cluster.js";
+import { killNode } from "../../src/dev/faults/disturb-node.js";
+import type { LedgerAction } from "../../src/features/steering/ledger.js";
+import { eventually, failureDiagnostics, testRunFolder } from "../harness/cluster.js";
+import { printedBlock, printedCommands } from "../harness/how-to-pages.js";
+import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
+import { type Allocation, FOLDER_PREFIX, newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
+import { LabDns, whyNoDnsmasq } from "../harness/lab-dns.js";
 import { whyNoLab } from "../harness/lab.js";
+import { missing } from "../harness/needs.js";
+import { MINUTES, OperatedLab } from "../harness/operated-lab.js";
+import { Patroni, whyNoPatroni } from "../harness/patroni.js";
+import { passingNodes, ranksByHost, storedLedger } from "../harness/readers.js";
+import { Redis, whyNoRedis } from "../harness/redis.js";
 import { scenario } from "../harness/scenario.js";
-import { FOLLOW_ANYWHERE, PATIENTLY, taskBlock, ZonedLab } from "../harness/zoned-lab.js";
+import { type Caller, runWebJob, runWebJobWith, startCaller } from "../harness/service-caller.js";
+import type { Zone } from "../harness/zoned-lab.js";
 
-const STEP_MS = 600_000;
-const { independentCase } = scenario(whyNoLab, STEP_MS);
+const TIMEOUT_MS = 900_000;
+/** The leader's waits before a move: after a failover, and after any other change of the ranks. */
+const [SHORT_WAIT_MS, LONG_WAIT_MS] = [60_000, 300_000];
+/** The delay between a zone and the hub. A round trip between the zones has it four times. */
+const WIRE_US = 110;
+const ZONES = ["servers", "a", "a", "b", "b", "a", "b"];
+const DATABASE_HOSTS = { a: 5, b: 6 };
+const BEST_IN = { a: ranksByHost(5, 1, 1, [3, 4], [3, 4]), b: ranksByHost(5, [3, 4], [3, 4], 1, 1) };
+const MANAGED_ADDRESSES = { a: "10.0.1.9", b: "10.0.2.9" };
+const POLICIES = ["near-pg", "near-redis", "near-orders"];
 
-const POLICY = "cost-optimized";
-const FOLLOW = 'meta { ibrl_follow_ranks = "true" }';
-/** The leader does not evaluate this operator, so only its misses show that Nomad prefers zone a. */
-const PREFER_A = 'affinity {\nattribute = "${node.datacenter}"\noperator = "regexp"\nvalue = "^a"\nweight = 100\n}\n';
-const ZONE_LIMIT = 'constraint {\ndistinct_property = "${node.datacenter}"\nvalue = "2"\n}';
-let zoned: ZonedLab;
-let blocks: string;
+const webJob = (name: string, policy: string, count = 3, provider = "consul") => ({ name, policy, count, provider });
+const API = webJob("api", "near-pg");
+const PAIR = webJob("pair", "near-pg", 2);
+const SHOP = webJob("shop", "near-orders");
+const TWIN = webJob("twin", "near-redis");
+/** This job differs from TWIN only in its dry run. */
+const DRY = webJob("dry", "near-redis");
+/** Two allocations of each of these jobs fail their checks during the failover. */
+const AILING = [webJob("ailing", "near-orders"), webJob("ailing-nomad", "near-orders", 3, "nomad")];
+const HEALTHY = [API, PAIR, SHOP, TWIN];
+const FOLLOWERS = [...HEALTHY, ...AILING];
+type Job = typeof API;
 
-async function run(name: string, count: number, inJob: string, inGroup = "", version = 0): Promise<void> {
-  const quick = 'update {\nmin_healthy_time = "1s"\n}\nmigrate { min_healthy_time = "1s" }';
-  const task = taskBlock(["/bin/sleep", `${9_000 + version}`], { cpu: 30 });
-  await zoned.runJob(name, `${inJob}\n${blocks}\ngroup "web" {\ncount = ${count}\n${quick}\n${inGroup}\n${task}\n}`);
-  await zoned.healthy(name, count);
+class CloseZones extends OperatedLab {
+  protected override async separateZones(): Promise<void> {
+    for (const zone of ["a", "b"] as const) {
+      const [one, ...others] = hostsIn(zone).map((index) => this.space(index));
+      await one?.formZone(others, WIRE_US);
+    }
+  }
+
+  protected override async deploy(): Promise<void> {
+    await this.install(`${CERTIFICATE_FLAGS} --notify-url-file url`);
+  }
 }
 
-const hostsOf = async (job: string) => (await zoned.live(job)).map(({ NodeName }) => NodeName).sort();
-const zonesOf = async (job: string) => (await hostsOf(job)).map((name) => zoned.zoneOf(name)).join("");
-const stopsOf = async (job: string) =>
-  (await zoned.ledger()).actions.filter(({ reason }) => reason.includes(`job ${job},`)).length;
-const explain = async (job: string) => (await zoned.host("host-2").run("cluster", "explain", job)).stdout;
-
-/** Waits until the leader gives this reason for a copy of the job. */
-function staysBecause(job: string, reason: string): Promise<void> {
-  return eventually(async () => {
-    const ids = (await zoned.live(job)).map(({ ID }) => ID);
-    const stays = (await zoned.ledger()).following?.stays.filter(({ allocationId }) => ids.includes(allocationId));
-    expect(JSON.stringify(stays)).toContain(reason);
-  }, PATIENTLY);
-}
+const whyNoDatabases = whyNoPatroni ?? whyNoRedis ?? whyNoDnsmasq;
+const whyNot = whyNoLab ?? whyNoNewerNomad ?? whyNoDatabases ?? missing("/usr/bin/python3", "jq", "curl");
+const { step, independentCase, safetyCheck } = scenario(whyNot, TIMEOUT_MS);
+const fromPage = (text: string) => printedCommands("run-near-a-database.md", text);
+const scratch = testRunFolder();
+const dns = new LabDns("orders.db.test", scratch.path);
+let lab: OperatedLab;
+let patroni: Patroni;
+let redis: Redis;
+let caller: Caller;
+/** All databases start in the first zone, and fail over to the second, which has the leading controller. */
+let first: Zone, second: Zone;
+let failoverAtMs = 0;
+let broken: Allocation[];
 
 beforeAll(async () => {
-  zoned = await ZonedLab.start(2, 1, "10s", { hasDatacenters: true });
-  failureDiagnostics.add(async () => JSON.stringify(await zoned.ledger().catch(String)));
-  await zoned.fill(({ name }) => (zoned.zoneOf(name) === "b" ? 0.9999 : 0.01));
-  await zoned.ranksFavour(POLICY, "b");
-  blocks = (await zoned.leader.run("policy", "render", POLICY, "--no-spread")).stdout;
-  await run("local", 3, FOLLOW);
-  await run("crossing", 3, FOLLOW_ANYWHERE);
-  await run("bound", 3, `datacenters = ["a"]\n${FOLLOW_ANYWHERE}`);
-  await run("spread", 4, FOLLOW_ANYWHERE, 'spread {\nattribute = "${node.datacenter}"\nweight = 100\n}');
-  await run("stubborn", 3, FOLLOW_ANYWHERE, PREFER_A.repeat(20));
-  await zoned.fill(() => 0.01);
-}, STEP_MS);
-afterAll(() => zoned?.lab.end(), 120_000);
+  if (whyNot !== null) return;
+  const layout = { nodes: ZONES.length, spareClients: 2, zones: ZONES, lacksZoneLabels: true, lacksPrices: true };
+  lab = new CloseZones(dns.resolverFor(await newerNomad()), layout);
+  await lab.start();
+  failureDiagnostics.add(async () => (await lab.attempt("hypercore cluster explain 2>&1")).stdout);
+  [patroni, redis] = [new Patroni(lab), new Redis(lab)];
+  await Promise.all(Object.values(DATABASE_HOSTS).map((index) => redis.addRecipe(index)));
+}, TIMEOUT_MS);
+afterAll(async () => {
+  await caller?.stop();
+  await patroni?.end();
+  await lab?.end();
+  await scratch.remove();
+}, TIMEOUT_MS);
 
-describe("following jobs", () => {
-  independentCase("cross datacenters only with the second key, and only as far as their spread allows", async () => {
-    await eventually(async () => expect(await zonesOf("crossing")).toBe("bbb"), PATIENTLY);
-    await staysBecause("spread", "against the job's spread");
-    expect([await zonesOf("spread"), await stopsOf("spread")]).toEqual(["aabb", 2]);
-    expect([await zonesOf("local"), await stopsOf("local"), await stopsOf("bound")]).toEqual(["aaa", 0, 0]);
-  });
+const indexOf = (node: string) => Number(node.replace("node-", "")) - 1;
+const zoneOf = (node: string) => ZONES[indexOf(node)] as Zone;
+const hostsIn = (zone: Zone) => [...ZONES.keys()].filter((index) => ZONES[index] === zone);
+const leadersNode = async () => (await lab.leader()).leader?.node ?? "";
+const explain = (job = "") => lab.run(`hypercore cluster explain ${job} 2>&1`);
+const pointNameTo = (zone: Zone) => dns.answerWith(MANAGED_ADDRESSES[zone], lab.space(0));
+const healthFileOf = ({ ID, NodeName }: Allocation) =>
+  join(lab.node(indexOf(NodeName)).nomad!.dataFolder, "alloc", ID, "main/local/healthy");
 
-  independentCase("are explained", async () => {
-    expect(await explain("local")).toMatch(
-      /0 of 3 allocations.*ibrl_cross_datacenters.*price \$0\.11\d+\/GB instead of \$0\.08/s,
+function report(text: string): void {
+  process.stderr.write(`${Math.round((Date.now() - failoverAtMs) / 1_000)} s after the failover: ${text}\n`);
+}
+
+/** Lists the ended allocations too. */
+function allocationsOf({ name }: Job) {
+  type Listed = Allocation & { DesiredStatus: string; DeploymentStatus: { Healthy: boolean } | null };
+  return lab.readNomad<Listed[]>(`/v1/job/${name}/allocations`);
+}
+
+function expectHealthyIn(zone: Zone, job: Job): Promise<void> {
+  return eventually(async () => {
+    const healthy = (await allocationsOf(job)).filter(
+      (one) => one.DesiredStatus === "run" && one.ClientStatus === "running" && one.DeploymentStatus?.Healthy,
     );
-    expect(await explain("bound")).toMatch(/ruled out by the job's datacenters.*--among node.datacenter=a/s);
-    expect(await explain("spread")).toContain("own spread on ${node.datacenter} competes");
-    expect(await explain("stubborn")).toContain("own affinity on ${node.datacenter} competes");
-    expect(await explain("crossing")).not.toMatch(/tie|competes|ibrl_cross/);
-  });
-
-  independentCase("do not follow with a driver's writable mount", async () => {
-    const group = (name: string, config: string, meta = "") =>
-      `group "${name}" {\ncount = 3\n${meta}\ntask "main" {\ndriver = "docker"\nconfig {\nimage = "none"\n${config}\n}\n}\n}`;
-    const groups = [
-      group("bind", 'volumes = ["/srv/data:/data"]'),
-      group("named", 'mount {\nsource = "data"\ntarget = "/data"\n}'),
-      group(
-        "config",
-        'volumes = ["local/app.conf:/etc/app.conf"]\nmount {\nsource = "a"\ntarget = "/a"\nreadonly = true\n}',
-      ),
-      group("accepted", 'volumes = ["/srv/data:/data"]', 'meta { ibrl_leave_data = "true" }'),
-    ];
-    await zoned.runJob("mounts", ['datacenters = ["nowhere"]', FOLLOW, blocks, ...groups].join("\n"));
-    const explained = await zoned.leader.json<JobExplanation>("cluster", "explain", "mounts");
-    expect(explained.groups.map(({ follows }) => follows)).toEqual([false, false, true, true]);
-  });
-
-  independentCase("lose no copy to their distinct_property in any version", async () => {
-    for (const version of [0, 1]) {
-      await run("limited", 3, FOLLOW_ANYWHERE, ZONE_LIMIT, version);
-      await staysBecause("limited", "against the job's distinct_property");
-    }
-    await sleep(35_000);
-    expect([await zonesOf("limited"), await stopsOf("limited")]).toEqual(["abb", 0]);
-  });
-
-  independentCase("give up after three misses", async () => {
-    await staysBecause("stubborn", "3 moves did not reach a better node");
-    expect([await zonesOf("stubborn"), await stopsOf("stubborn")]).toEqual(["aaa", 3]);
-  });
-
-  independentCase("leave a faulty node, also within a zone that the job's distinct_property fills", async () => {
-    await run("full", 4, `${FOLLOW}\n${ZONE_LIMIT}`);
-    const lossy = zoned.host((await hostsOf("full")).at(-1) ?? "");
-    await lossy.lose(0.12);
-    await eventually(async () => expect(await explain("full")).toContain("loses packets"), {
-      ...PATIENTLY,
-      everyMs: 10_000,
+    expect({ [job.name]: healthy.map(({ NodeName }) => zoneOf(NodeName)) }).toEqual({
+      [job.name]: Array(job.count).fill(zone),
     });
-    await eventually(async () => {
-      expect(await hostsOf("full")).not.toContain(lossy.name);
-      expect(await zonesOf("full")).toBe("aabb");
-    }, PATIENTLY);
-  });
+  }, MINUTES);
+}
+
+function expectPrimaryIn(zone: Zone, service: string): Promise<void> {
+  return eventually(
+    async () => expect((await passingNodes(lab.node(0).consul, service, "primary")).map(zoneOf)).toEqual([zone]),
+    { ...MINUTES, everyMs: 1_000 },
+  );
+}
+
+/** Returns the job's moves as `cluster faults` lists them, the oldest first. */
+async function movesOf({ name }: Job): Promise<LedgerAction[]> {
+  const { actions } = JSON.parse(await lab.run("hypercore cluster faults --json")) as { actions: LedgerAction[] };
+  return actions.filter(({ jobId }) => jobId === name).reverse();
+}
+
+step("the other controller takes over if the leader's Nomad agent dies", async () => {
+  const node = await leadersNode();
+  const agent = lab.node(indexOf(node)).nomad!;
+  // Only the agent ends. Its tasks keep running, as they do under systemd.
+  process.kill(agent.pid!, "SIGKILL");
+  await eventually(async () => expect(["", node]).not.toContain(await leadersNode()), MINUTES);
+  await agent.start();
+  await lab.awaitClients(5);
+  await eventually(async () => {
+    expect([(await lab.running("sidecar")).length, (await lab.running("controller")).length]).toEqual([4, 2]);
+  }, MINUTES);
 });
+
+step("the databases start in the zone without the leader, and the recipe marks only the primary of Redis", async () => {
+  second = zoneOf(await leadersNode());
+  first = second === "a" ? "b" : "a";
+  await redis.start(DATABASE_HOSTS[first], DATABASE_HOSTS[second]);
+  for (const zone of [first, second]) await patroni.add(DATABASE_HOSTS[zone]);
+  await pointNameTo(first);
+  for (const service of ["postgres", "redis-role"]) await expectPrimaryIn(first, service);
+});
+
+step("each `policy put` ends when the database's zone has the best rank", async () => {
+  const subnets = "a=10.0.1.0/24,b=10.0.2.0/24";
+  const [pg, redisRole] = await Promise.all([
+    lab.run(...fromPage("put near-pg")),
+    lab.run(...fromPage("redis-role")),
+    lab.run(`hypercore policy put near-orders --near ${dns.name}:5432 --subnets ${subnets}`),
+  ]);
+  for (const policy of POLICIES) expect(await lab.ranks(policy)).toMatch(BEST_IN[first]);
+  for (const output of [pg, redisRole]) expect(output).toContain(`is on ${lab.node(DATABASE_HOSTS[first]).name}`);
+});
+
+step("each job starts in its database's zone", async () => {
+  for (const job of FOLLOWERS) await runWebJob(lab, job.policy, job);
+  const blocks = await lab.run(`hypercore policy render ${DRY.policy} --no-spread`);
+  await runWebJobWith(lab, `${blocks}\nmeta { ibrl_follow_ranks = "dry-run" }`, DRY);
+  for (const job of [...FOLLOWERS, DRY]) await expectHealthyIn(first, job);
+  caller = await startCaller(lab, FOLLOWERS, 2);
+});
+
+independentCase("the table has a row for each job, and the default blocks have both sides", async () => {
+  await eventually(
+    async () => {
+      const table = await explain();
+      for (const { name, count } of FOLLOWERS)
+        expect(table).toMatch(new RegExp(`^${name} .* ${count} of ${count} near +nothing to do$`, "m"));
+      expect(table).toMatch(/^dry .* dry run$/m);
+    },
+    { timeoutMs: 60_000, everyMs: 5_000 },
+  );
+  expect(await lab.run(`hypercore policy render ${API.policy} 2>&1`)).toMatch(/^(?!.*--no-spread).*target "near"/s);
+});
+
+step("the healthy jobs follow a switchover, a failover and a DNS name whose answer flickers", async () => {
+  broken = (await Promise.all(AILING.map(allocationsOf))).flatMap((all) => all.slice(1));
+  for (const allocation of broken) rmSync(healthFileOf(allocation));
+  for (const zone of [second, first]) {
+    await pointNameTo(zone);
+    await sleep(12_000);
+  }
+  failoverAtMs = Date.now();
+  await Promise.all([
+    pointNameTo(second),
+    redis.stopPrimary(),
+    patroni.switchOver(DATABASE_HOSTS[first], DATABASE_HOSTS[second]),
+  ]);
+  await Promise.all(HEALTHY.map((job) => expectHealthyIn(second, job).then(() => report(`${job.name} has followed`))));
+});
+
+independentCase("a group whose other allocations fail their checks keeps its only serving one", async () => {
+  const { following } = await storedLedger(lab.node(0).consul);
+  expect(following?.stays.filter(({ code }) => code === "unhealthy")).toHaveLength(6);
+  for (const job of AILING) expect(await allocationsOf(job)).toHaveLength(job.count);
+  expect((await explain()).match(/^ailing.* blocked: health$/gm)).toHaveLength(2);
+  const details = (await explain("ailing")) + (await explain("ailing-nomad"));
+  for (const { ID, NodeName } of broken)
+    expect(details).toContain(`${ID.slice(0, 8)} on ${NodeName} fails a check (ready)`);
+});
+
+step("such a group follows once the checks pass again", async () => {
+  for (const allocation of broken) writeFileSync(healthFileOf(allocation), "");
+  for (const job of AILING) await expectHealthyIn(second, job);
+});
+
+safetyCheck("no request has failed", async () => {
+  await caller.stop();
+  report(`${caller.outcomes().length} requests were sent`);
+  expect(caller.outcomes().filter((line) => !line.endsWith(" ok"))).toEqual([]);
+  for (const { name } of FOLLOWERS) expect(caller.outcomes()).toContain(`${name} ok`);
+});
+
+independentCase("the first stop came after the short wait, and each allocation was stopped once", async () => {
+  for (const job of FOLLOWERS) expect(await allocationsOf(job)).toHaveLength(2 * job.count);
+  for (const job of HEALTHY) {
+    const moves = await movesOf(job);
+    expect(moves.map(({ outcome, destination = "" }) => [outcome, zoneOf(destination)])).toEqual(
+      Array(job.count).fill(["done", second]),
+    );
+    expect(moves[0]!.atMs - failoverAtMs).toBeGreaterThan(SHORT_WAIT_MS);
+    expect(moves[0]!.atMs - failoverAtMs).toBeLessThan(LONG_WAIT_MS);
+  }
+});
+
+independentCase("the dry run has recorded the move that its twin made first, and has stopped nothing", async () => {
+  const [[move], records] = [await movesOf(TWIN), await movesOf(DRY)];
+  expect(records).toMatchObject([{ what: "followed", isDryRun: true }]);
+  const causeOf = (action?: LedgerAction) =>
+    action?.reason.replaceAll(/^.*group \w+\. | The replacement landed.*/g, "");
+  expect(causeOf(records[0])).toBe(causeOf(move));
+  expect(await allocationsOf(DRY)).toMatchObject(Array(DRY.count).fill({ DesiredStatus: "run" }));
+  expect(await lab.run(printedBlock("follow-ranks.md", "sh", "--since 7d"))).toContain("would move an allocation");
+  expect(await explain("dry")).toMatch(/Dry run: .*would have moved the allocation/s);
+});
+
+independentCase("one message tells how the jobs followed Patroni, and none blames a database's host", async () => {
+  const aboutPatroni = () => lab.infos().filter((text) => text.includes("primary.postgres"));
+  await eventually(() => expect(aboutPatroni()).not.toEqual([]), MINUTES);
+  report([...lab.infos(), ...lab.messages()].join("\n"));
+  const primary = lab.node(DATABASE_HOSTS[second]).name;
+  expect(aboutPatroni()).toEqual([
+    expect.stringMatching(`postgres has moved, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`),
+  ]);
+  expect(lab.messages().filter((text) => /node-[67]/.test(text))).toEqual([]);
+  expect(await lab.run("hypercore cluster faults")).toMatch(/noticed a failover +primary\.postgres has moved/);
+});
+
+step(
+  "a job is complete beside the new primary after the zone of the primary and the leader has lost power",
+  async () => {
+    expect(zoneOf(await leadersNode())).toBe(second);
+    failoverAtMs = Date.now();
+    await Promise.all(hostsIn(second).map((index) => lab.space(index).cut()));
+    for (const index of hostsIn(second)) killNode(join(lab.cluster.folder, lab.node(index).name), FOLDER_PREFIX);
+    await Promise.all([
+      expectPrimaryIn(first, "postgres").then(() => report("Patroni has a new primary")),
+      expectHealthyIn(first, API).then(() => report("the job is complete")),
+      lab.expectRanks(API.policy, "511").then(() => report("the remaining clients have rank 1")),
+    ]);
+  },
+);

@@ -109,6 +109,28 @@ for (const { title, cause, repair, kind, words } of FAILURES)
     expect(await lab.run("hypercore cluster faults --consul --json")).not.toContain("Consul was unavailable");
   });
 
+independentCase("a Consul agent may restart for 35 s without a message, but not stay away", async () => {
+  const { writer } = JSON.parse(await lab.run(`curl -fsS http://${lab.space(1).address}:8001/incidents`)) as {
+    writer: string;
+  };
+  const { consul, name } = lab.node(writer === "node-3" ? 3 : 2);
+  const aboutAgent = () => lab.messages().filter((one) => one.startsWith("firing agent-down") && one.includes(name));
+  // An agent that leaves is a planned departure. This one stops without leaving, as a server does by default.
+  consul.kill();
+  await sleep(35_000);
+  await consul.start();
+  await sleep(90_000);
+  expect(aboutAgent()).toEqual([]);
+  consul.kill();
+  try {
+    await eventually(() => expect(aboutAgent()).toHaveLength(1), MINUTES);
+  } finally {
+    await consul.start();
+  }
+  await lab.expectMessage(/^resolved agent-down:/);
+  await lab.expectStatus(/^good: /);
+});
+
 step("a pause holds a job through a failover and a change of leader, while the ranks follow", async () => {
   await lab.putDatabase("orders", "a");
   await expectRanks(ranksByHost("any", 1, [2, 3, 4], [2, 3, 4]));

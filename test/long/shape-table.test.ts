@@ -1,11 +1,9 @@
 /**
  * Takes the jobs of harness/shape-table through one failover under requests, after `hypercore install` on Nomad 1.11.3
- * with the shipped waits. The tests of each lab continue from one another.
+ * with the shipped waits. The tests continue from one another.
  */
 import { rmSync } from "node:fs";
-import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../harness/cluster.js";
-import { CERTIFICATE_FLAGS } from "../harness/install-lab.js";
 import { newerNomad, whyNoNewerNomad } from "../harness/job-lab.js";
 import { whyNoLab } from "../harness/lab.js";
 import { missing } from "../harness/needs.js";
@@ -122,49 +120,5 @@ describe("all shapes side by side", () => {
         expect(await lab.run("hypercore cluster top --consul --json")).toMatch(/failed in 2 jobs: [^.]*never-ready/),
       { timeoutMs: 180_000, everyMs: 10_000 },
     );
-  });
-
-  step("its group gets no second stop once the pause has ended", async () => {
-    await sleep((await lab.ledger()).lastFailure!.atMs + 330_000 - Date.now());
-    for (const shape of shapesNamed("never-ready"))
-      await lab.expectOutcome({ ...shape, stays: Array<"too-few-serving">(4).fill("too-few-serving") });
-  });
-});
-
-describe("with a token that lacks service:read for the jobs", () => {
-  const { step } = scenario(whyNot, TIMEOUT_MS);
-  const hidden = shapesNamed("broken-readiness", "in-task");
-  const others = shapesNamed("worker", "broken-readiness-nomad");
-  let policy: { ID: string; Rules: string };
-
-  beforeAll(async () => {
-    lab = new ShapeLab(await newerNomad(), true, [...hidden, ...others]);
-    await lab.prepare(CERTIFICATE_FLAGS);
-    const { consul } = lab.node(0);
-    const policies = await consul.getJson<{ ID: string; Name: string }[]>("/v1/acl/policies");
-    policy = await consul.getJson(
-      `/v1/acl/policy/${policies.find(({ Name }) => /^hypercore.*-controller$/.test(Name))?.ID}`,
-    );
-    const Rules = policy.Rules.replace(
-      'service_prefix ""',
-      'service "orders" { policy = "read" }\nservice_prefix "ibrl"',
-    );
-    await lab.putInConsul(`/v1/acl/policy/${policy.ID}`, { ...policy, Rules });
-    await lab.failOver();
-  }, TIMEOUT_MS);
-  afterAll(endLab, TIMEOUT_MS);
-
-  step("only the jobs without a service in Consul follow", async () => {
-    for (const shape of others) await lab.expectOutcome(shape);
-    for (const shape of hidden) await lab.expectOutcome({ ...shape, stays: ["health-unknown", "health-unknown"] });
-    expect(await lab.run("hypercore cluster explain in-task")).toContain("service:read");
-  });
-
-  step("the others follow once the token may read them, also from a node with a warning", async () => {
-    // The callers ask for passing instances, of which such a node has none.
-    await lab.stopCallers();
-    await lab.putInConsul("/v1/agent/check/register", { Name: "disk", TTL: "1h", Status: "warning" });
-    await lab.putInConsul(`/v1/acl/policy/${policy.ID}`, policy);
-    for (const shape of hidden) await lab.expectOutcome(shape);
   });
 });

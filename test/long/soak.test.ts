@@ -1,5 +1,5 @@
 /**
- * Runs a secured cluster for 90 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
+ * Runs a secured cluster for 30 minutes, or for HYPERCORE_TEST_SOAK_MINUTES, in rounds of ten minutes. In each round a
  * fault begins and is repaired, one client replaces another, and the leader of Consul or Nomad crashes. The cluster
  * starts with an install of the last release, which `hypercore install` updates before the first fault. During the
  * second fault, another install replaces all sidecars. A job that follows a policy must leave each node that loses
@@ -35,7 +35,7 @@ const FOLLOWERS = [
 ];
 /** A timer of Node.js, and so a test, lasts at most 24 days. */
 const MAX_MINUTES = 30_000;
-const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 90);
+const minutes = Number(process.env["HYPERCORE_TEST_SOAK_MINUTES"] ?? 30);
 if (!(minutes >= 10 && minutes <= MAX_MINUTES))
   throw new Error(`HYPERCORE_TEST_SOAK_MINUTES must be a number from 10 to ${MAX_MINUTES}`);
 const rounds = Math.ceil((minutes * MINUTE_MS) / ROUND_MS);

@@ -29,7 +29,7 @@ const calls = sources.flatMap(({ file, source }) =>
 describe("the blocks that suites extract from the manual", () => {
   test("are found in the suites' source", () => {
     expect(calls.map(({ file }) => file)).toEqual(
-      expect.arrayContaining(["long/datacenters.test.ts", "long/database.test.ts", "integration/journey.test.ts"]),
+      expect.arrayContaining(["long/datacenters.test.ts", "long/following.test.ts", "integration/journey.test.ts"]),
     );
   });
 

@@ -17,6 +17,10 @@ describe("LONG_SUITES", () => {
     expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(210);
   });
 
+  test("has at most 45 suites, because a suite that never runs is only text to maintain", () => {
+    expect(LONG_SUITES.length).toBeLessThanOrEqual(45);
+  });
+
   test("has a suite for every long test", () => {
     const names = readdirSync(join(projectRoot(), "test/long"), { recursive: true, encoding: "utf8" });
     const files = names.filter((name) => name.endsWith(".test.ts")).map((name) => `test/long/${name}`);
