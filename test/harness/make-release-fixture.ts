@@ -1,5 +1,5 @@
 /**
- * `node build/test/harness/make-release-fixture.js COMMIT` runs that release on three nodes for up to four minutes, and
+ * `node build/test/harness/make-release-fixture.js COMMIT` runs that release on three nodes for about five minutes, and
  * saves what it has stored in test/vectors/releases/. It needs root. The cluster gets its own network namespace and host
  * name, so that the fixture says nothing about this machine.
  */
@@ -18,6 +18,7 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { localEnvironment } from "./built-cli.js";
 import { eventually, quiet, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
 import { filesBelow, KEY_NUMBERS, publicKeyOf, RELEASE_FIXTURES, writeKey } from "./release-fixtures.js";
+import { ledgersByGoal } from "./release-ledgers.js";
 import { builtRelease } from "./released.js";
 import { copyStateDirectory } from "./state-copy.js";
 
@@ -103,6 +104,7 @@ class Capture {
     if (this.#isAtLeast(13)) await this.#failOverDatabase();
     await this.#waitForKey(/incidents\/dc1\/list\//);
     await this.#waitForKey(/placement\/dc1\/eligibility/, 180_000);
+    if (this.#isAtLeast(14)) await this.#waitForText("failovers", '"outcome"', 180_000);
     if (this.#isAtLeast(10)) await this.#command("cluster", "pause", "--for=1h");
   }
 
@@ -111,10 +113,7 @@ class Capture {
     await this.#waitForKey(/target-history/);
     await this.#node(1).consul.request("/v1/agent/service/deregister/db", { method: "PUT" });
     await this.#registerDatabase(0);
-    await eventually(async () => {
-      const history = await this.#node(0).consul.getJson("/v1/kv/ibrl/v1/placement/dc1/target-history?raw");
-      return JSON.stringify(history).includes("node-1");
-    }, WITHIN);
+    await this.#waitForText("target-history", "node-1");
   }
 
   async #registerDatabase(index: number): Promise<void> {
@@ -140,6 +139,14 @@ class Capture {
     await Promise.all(this.#sidecars.map((sidecar) => sidecar.stop(20_000)));
     copyStateDirectory(this.#first.stateFolder, join(this.output, "state"));
     for (const name of SECRET_FILES) rmSync(join(this.output, "state", name), { force: true });
+  }
+
+  /** Call it after save(), because the runs keep this process busy. */
+  async saveLedgers(): Promise<void> {
+    if (!this.#isAtLeast(14)) return;
+    mkdirSync(join(this.output, "ledgers"));
+    for (const [goal, ledger] of await ledgersByGoal(this.project))
+      writeFileSync(join(this.output, `ledgers/${goal}.json`), ledger);
   }
 
   /** Throws if the fixture is too large, or has a secret or one of the words, also inside a signed record. */
@@ -213,6 +220,12 @@ class Capture {
     return (await eventually(attempt, WITHIN)).stdout;
   }
 
+  /** Waits until one of the placement leader's keys contains the text. */
+  async #waitForText(name: string, text: string, timeoutMs = WITHIN.timeoutMs): Promise<void> {
+    const read = () => this.#node(0).consul.getJson(`/v1/kv/ibrl/v1/placement/dc1/${name}?raw`);
+    await eventually(async () => JSON.stringify(await read()).includes(text), { ...WITHIN, timeoutMs });
+  }
+
   async #waitForKey(pattern: RegExp, timeoutMs = 90_000): Promise<void> {
     console.log(`Waiting for the key ${String(pattern)}`);
     await eventually(
@@ -259,6 +272,7 @@ async function capture(run: RunFolder, project: string): Promise<void> {
     await release.start();
     await release.use();
     await release.save();
+    await release.saveLedgers();
     // A shorter name would occur in the signatures by chance.
     release.check([`${tmpdir()}/`, ...(machine.length > 4 ? [machine] : [])]);
     cpSync(release.output, target, { recursive: true });

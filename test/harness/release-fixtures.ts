@@ -9,6 +9,9 @@ export const RELEASE_FIXTURES = join(projectRoot(), "test/vectors/releases");
 /** Each node-N starts with the key `identity(N)`. Then node-1 rotates its key. */
 export const KEY_NUMBERS = { rotated: 11, operator: 9 };
 
+/** From release 0.14, a fixture has the file `ledgers/GOAL.json` for each of these. */
+export const LEDGER_GOALS = ["faulty", "near", "far", "rank", "spread", "crowding"];
+
 export function publicKeyOf(number: number): string {
   return Buffer.from(identity(number).publicKey).toString("hex");
 }

@@ -36,9 +36,16 @@ import { leaderLockKey, parseLeaderLock } from "../../../src/features/placement/
 import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { pauseKey, readPauseEnd } from "../../../src/features/placement/leader/pause.js";
 import { DECISION_LIST_FILE, readDecisionList } from "../../../src/features/placement/policies/decision-list.js";
+import {
+  failoverLines,
+  failoversKey,
+  parseFailovers,
+} from "../../../src/features/placement/targets/stored-failovers.js";
 import { readRoot, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "../../../src/features/signed-series.js";
-import { parseLedger } from "../../../src/features/steering/ledger.js";
+import { movesOf } from "../../../src/features/steering/api/placement/moves.js";
+import { encodeLedger, parseLedger } from "../../../src/features/steering/ledger.js";
 import { noticesKey, readNotices } from "../../../src/features/steering/notices/stored-notices.js";
+import { goalNamed } from "../../../src/features/steering/planner/goals.js";
 import { readWrittenPolicies } from "../../../src/features/steering/ranks/policies/written-policies.js";
 import { TargetHistory, targetHistoryKey } from "../../../src/features/steering/ranks/target-history.js";
 import { VerifiedUsage } from "../../../src/features/traffic/bill/verify.js";
@@ -55,7 +62,7 @@ import { HISTORY_FILE, readHistory } from "../../../src/sidecar/probe/links/hist
 import { readUptimeLog, UPTIME_FILE } from "../../../src/sidecar/probe/links/uptime-file.js";
 import { readRoster, rosterKey } from "../../../src/sidecar/view/roster.js";
 import { ALLOW_LIST_FILE } from "../../../src/sidecar/watch/trust/allow-list-watch.js";
-import { KEY_NUMBERS, publicKeyOf, RELEASE_FIXTURES } from "../../harness/release-fixtures.js";
+import { KEY_NUMBERS, LEDGER_GOALS, publicKeyOf, RELEASE_FIXTURES } from "../../harness/release-fixtures.js";
 import { Fixture } from "./fixture.js";
 
 /** A name that ends in a slash claims everything below it. The check gets the name of one file or key. */
@@ -310,6 +317,14 @@ const PLACEMENT_KEYS: Reader[] = [
     },
   ],
   [
+    failoversKey(DC),
+    (fixture, key) => {
+      const failovers = parseFailovers(fixture.value(key));
+      expect(failovers).toMatchObject([{ policies: ["by-db"], node: "node-1", count: 1, outcome: { lines: [] } }]);
+      expect(failovers.flatMap(failoverLines)).toEqual([expect.stringMatching(/^primary\.db has moved.* on node-1/)]);
+    },
+  ],
+  [
     pauseKey(DC),
     async (fixture) => {
       const leftMs = present(await readPauseEnd(await fixture.consul(), DC)) - fixture.capturedAtMs;
@@ -335,12 +350,32 @@ const PLACEMENT_KEYS: Reader[] = [
   ],
 ];
 
+/** Each ledger has an open move for the goal in its file's name. */
+const LEDGERS = LEDGER_GOALS.map((goal): Reader => [
+  `ledgers/${goal}.json`,
+  (fixture, name) => {
+    const stored = fixture.json(name) as { move?: object; replacing?: object[]; actions: { what: string }[] };
+    const ledger = parseLedger(name, fixture.file(name));
+    const open = [ledger.move ?? [], ledger.replacing ?? []].flat();
+    expect(open).toMatchObject([stored.move ?? [], stored.replacing ?? []].flat());
+    expect(open.map((move) => goalNamed(move.goal)?.name)).toContain(goal);
+    expect(ledger.actions).toMatchObject(stored.actions);
+    expect(parseLedger(name, Buffer.from(encodeLedger(ledger)))).toEqual(ledger);
+    // The web UI gets the job, the reason and the destination of these moves from their sentences.
+    const rows = movesOf([], ledger, new Map());
+    expect(rows).toHaveLength(stored.actions.filter(({ what }) => what === "followed").length);
+    for (const { label, reason, to } of rows)
+      expect(`${label} to ${to}: ${reason}`).toMatch(/^(shop\/)?job-\d to node-\d: (Its|Too) /);
+  },
+]);
+
 const READERS: Reader[] = [
   ...STATE_FILES.map(([name, check]): Reader => [`state/${name}`, check]),
   ...EXPORTS.map(([name, check]): Reader => [`exports/${name}`, check]),
   ...NODE_KEYS,
   ...RECORD_KEYS,
   ...PLACEMENT_KEYS,
+  ...LEDGERS,
 ];
 const FIXTURES = readdirSync(RELEASE_FIXTURES).map((release) => new Fixture(release));
 
