@@ -144,7 +144,7 @@ export class SimulatedNetwork {
 export class SimulatedHost {
   readonly name: string;
   /** The host signs these state fields in addition to its links. */
-  readonly stateFields: Partial<NodeState> = { scanMtu: 1_500, pacesScans: true };
+  readonly stateFields: Partial<NodeState> = { scanMtu: 1_500 };
   readonly sent = { steadyBytes: 0, scanBytes: 0, maxProbesPerS: 0 };
   /** These count the records of other nodes that the check "Network" has read. */
   readonly checkReads = { records: 0, beyondPeersAndReporters: 0 };

@@ -25,7 +25,7 @@ const outboxFields = {
   degradedAtMs: json.lenient(json.count),
   /** The scope that the last `firing` has named. Release 0.13 does not keep it. */
   scope: json.lenient(stringEnum(FAULT_SCOPES)),
-  /** True if that scope is a link. Release 0.13 keeps only this field. */
+  /** True if that scope is a link. Releases up to 0.13 store this instead of `scope`. */
   isAboutLink: trueOrAbsent,
   /** The incident has returned after a `resolved`. */
   hasReturned: trueOrAbsent,
@@ -96,7 +96,7 @@ function firstFiring({ finding }: IncidentState): Outbox {
 
 function withScope(outbox: Outbox, scope: Scope): Outbox {
   const { isAboutLink: _, ...rest } = outbox;
-  return { ...rest, scope, ...(scope === "link" && { isAboutLink: true }) };
+  return { ...rest, scope };
 }
 
 function firingAgain(outbox: Outbox, { finding }: IncidentState): Outbox {

@@ -66,9 +66,9 @@ export function faultyPeersKey(record: NodeState): string | undefined {
 }
 
 export function digestKey({ record, beaconId }: Verified<NodeState>): string {
-  const { node, address, probe, scanMtu, pacesScans, workloads = [], draws = [] } = record;
+  const { node, address, probe, scanMtu, workloads = [], draws = [] } = record;
   const ports = workloads.flatMap(({ id, endpoints = [] }) => (endpoints.length === 0 ? [] : [[id, endpoints]]));
-  const scans = [scanMtu, pacesScans].filter((value) => value !== undefined);
+  const scans = scanMtu === undefined ? [] : [scanMtu];
   const contact = [address, probe?.address, probe?.port, probe?.publicKey, ...scans];
   return digestPrefix(node) + [beaconId, shortHash(contact, 16), shortHash(ports, 8), ...draws].join(".");
 }

@@ -213,10 +213,7 @@ function planStep(lease: StoredLease | undefined, { node, offer, ownIndex }: Can
   return { action: hasExpired || isBetterWriter ? "take-over" : "wait", lease };
 }
 
-/**
- * A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. Every
- * sidecar keeps the roster, but 0.13 counts that too, and both releases must agree on the ranks.
- */
-function rankOf({ canNotify, hasFailed, hasFinding, keepsRoster }: Offer): number {
-  return (canNotify ? 8 : 0) + (hasFailed ? 0 : 4) + (hasFinding ? 0 : 2) + (keepsRoster ? 1 : 0);
+/** A writer without a webhook would lose messages, whereas one that fails to deliver them still stores them. */
+function rankOf({ canNotify, hasFailed, hasFinding }: Offer): number {
+  return (canNotify ? 4 : 0) + (hasFailed ? 0 : 2) + (hasFinding ? 0 : 1);
 }

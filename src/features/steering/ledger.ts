@@ -67,9 +67,9 @@ const moveFields = {
   atMs: count,
   /** True once Nomad shows the allocation as stopped. */
   isStopped: flag,
-  /** The time at which the leader first saw that the allocation's tasks had ended. A leader of release 0.13 drops it. */
+  /** The time at which the leader first saw that the allocation's tasks had ended. */
   endedAtMs: optional(count),
-  /** True while the allocation's end is long overdue. A leader of release 0.13 drops the flag. */
+  /** True while the allocation's end is long overdue. */
   isLingering: optional(flag),
   /** A sentence that says why the planner moves the allocation. An evacuation has none. */
   rankReason: optional(string),

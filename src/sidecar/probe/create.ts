@@ -205,8 +205,6 @@ export function createProbe(
         ...(port.contact && { probe: port.contact, draws: observerSeeds(secret, clock.nowMs()) }),
         ...omitUndefined({
           scanMtu: port.contact && port.scanMtu,
-          // A sidecar of 0.13 asks a peer to scan back only if the peer signs this.
-          pacesScans: port.contact && port.scanMtu !== undefined ? (true as const) : undefined,
           ...links.stallFields(),
           unknownSender: asked.unknownSender,
         }),

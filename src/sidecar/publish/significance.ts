@@ -125,7 +125,6 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "clockClaims",
   "traces",
   "scanMtu",
-  "pacesScans",
   "stalledAtMs",
   "isTooBusy",
   "unknownSender",

@@ -316,7 +316,7 @@ const nodeStateFields = {
   stalls: optional(message({ shareRatio: ratio("share_ppm"), delayUs: rounded(MAX_RTT_US) })),
   /** True if the sidecar stalls so much that it begins no fault from its regular probes. */
   isTooBusy: { ...trueOrAbsent, wire: "too_busy" },
-  /** A node without this field sends its scan probes in bursts, and must not be asked to scan. */
+  /** Releases up to 0.14 sign this beside `scanMtu`. */
   pacesScans: trueOrAbsent,
   /** The report is present only while one of the node's links has a fault. */
   counters: optional(message(counterReportFields)),

@@ -30,7 +30,7 @@ export function firstNamesOf(names: readonly string[]): RecordOf<typeof namesFie
 export const NOTICE_KINDS = [
   "replacement-failed",
   "move-blocked",
-  // Users see this as a second `move-blocked`. Release 0.13 words that kind as a matter of permissions.
+  // Users see this as a second `move-blocked`.
   "job-stranded",
   "ranks-frozen",
   "clients-held",

@@ -43,7 +43,7 @@ export interface LeaseRecord extends Written {
   hasFinding: boolean;
   /** The writer has lately failed to record incidents or to deliver a message. Release 0.4 lacks the field. */
   hasFailed: boolean;
-  /** The writer keeps the roster, and so tells of dead servers. Release 0.6 lacks the field. */
+  /** Every writer keeps the roster. A sidecar of release 0.14 takes the lease from one that does not say so. */
   keepsRoster?: true;
 }
 

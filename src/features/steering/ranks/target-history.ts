@@ -99,7 +99,6 @@ export class TargetHistory {
   }
 }
 
-/** A leader of release 0.13 drops an entry that lacks `primaries`. */
-function serialize(entries: readonly Entry[]): string {
-  return JSON.stringify({ policies: entries.map((one) => ({ ...one, primaries: [] })) });
+function serialize(policies: readonly Entry[]): string {
+  return JSON.stringify({ policies });
 }

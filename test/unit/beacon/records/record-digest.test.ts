@@ -15,14 +15,9 @@ describe("digestKey", () => {
     expect(serving?.contact).toBe(plain?.contact);
   });
 
-  test("changes the contact hash with the scan MTU, and with whether the node paces its scans", () => {
-    const contacts = [
-      plain,
-      digestOf({ scanMtu: 1_500 }),
-      digestOf({ scanMtu: 9_000 }),
-      digestOf({ scanMtu: 9_000, pacesScans: true }),
-    ].map((one) => one?.contact);
-    expect(new Set(contacts).size).toBe(4);
+  test("changes the contact hash with the scan MTU", () => {
+    const contacts = [plain, digestOf({ scanMtu: 1_500 }), digestOf({ scanMtu: 9_000 })].map((one) => one?.contact);
+    expect(new Set(contacts).size).toBe(3);
   });
 });
 

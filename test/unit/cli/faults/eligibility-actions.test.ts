@@ -74,7 +74,7 @@ describe("EligibilityActions", () => {
     expect([list.since(Infinity)?.length, list.since(0)?.length]).toEqual([1, 4]);
   });
 
-  test("ignores the policies that an older sidecar responds with", async () => {
+  test("ignores other documents", async () => {
     const list = new EligibilityActions();
     await list.read({ eligibility: async () => [{ name: "eligibility", value: new Uint8Array([1]) }] });
     expect([list.since(0), list.problem]).toEqual([[], undefined]);

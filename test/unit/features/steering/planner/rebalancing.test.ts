@@ -203,7 +203,7 @@ describe("rebalancing", () => {
     );
   });
 
-  test("finishes a move whose goal and record a leader of release 0.13 has dropped, before it begins the next", async () => {
+  test("finishes a move that release 0.13 has stored without a goal, before it begins the next", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     await model.passSeconds(320);
     const { replacing = [], actions } = await model.ledger();

@@ -6,7 +6,6 @@ import { storePolicy } from "../../../../../src/features/placement/policies/poli
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { MAX_REASON_LENGTH } from "../../../../../src/features/steering/notices/stored-notices.js";
 import { secondHostProblems } from "../../../../../src/features/steering/ranks/primary-guard.js";
-import { targetHistoryKey } from "../../../../../src/features/steering/ranks/target-history.js";
 import { formatSelector, type ServiceFields } from "../../../../../src/policy/file/service-selector.js";
 import { evaluator } from "../../../../harness/candidates.js";
 import { RankedCluster } from "../../../../harness/ranked-cluster.js";
@@ -188,13 +187,6 @@ describe("secondHostProblems", () => {
       expect.stringContaining("add the tag ibrl:several-hosts to the cluster policy"),
     ]);
   });
-});
-
-test("the stored history has the list without which release 0.13 drops an entry", async () => {
-  const { cluster, runOn } = await ranked();
-  await runOn(0);
-  const { value } = await cluster.kv.kvGet(targetHistoryKey("dc1"));
-  expect(JSON.parse(Buffer.from(value?.value ?? []).toString())).toMatchObject({ policies: [{ primaries: [] }] });
 });
 
 test("a repeated put says that nothing has changed, but only of the same content", async () => {
