@@ -12,6 +12,8 @@ if (!committed.includes(START) || !committed.includes(END))
 
 /** A flag that this many commands define alike is described once. */
 const MIN_SHARING_COMMANDS = 4;
+/** A command links to an earlier one that has this many of its other flags. */
+const MIN_REPEATED_FLAGS = 2;
 
 const manifest = JSON.parse(readFileSync(join(root, "oclif.manifest.json"), "utf8"));
 const commands = Object.entries(manifest.commands)
@@ -53,23 +55,39 @@ function sharedRows() {
   return new Map(all.filter((one) => countOf(one) >= MIN_SHARING_COMMANDS).sort((a, b) => countOf(a) - countOf(b)));
 }
 
-function section({ id, summary, description, args, flags }, shared) {
+const titleOf = ({ id }) => id.replaceAll(":", " ");
+
+/** `described` maps each earlier command's title to the rows of its table. The function adds this command. */
+function section(command, shared, described) {
+  const { summary, description, args, flags } = command;
   const isShared = (flag) => shared.get(flag.name) === flagRow(flag);
+  const own = visible(flags).filter((flag) => !isSetting(flag) && !isShared(flag));
+  const [earlier = "", repeated = []] =
+    [...described]
+      .map(([title, rows]) => [title, own.filter((flag) => rows.includes(flagRow(flag)))])
+      .filter(([, same]) => same.length >= MIN_REPEATED_FLAGS)
+      .toSorted(([, a], [, b]) => b.length - a.length)[0] ?? [];
+  const rows = own.filter((flag) => !repeated.includes(flag)).map(flagRow);
+  described.set(titleOf(command), rows);
   return [
-    `## ${id.replaceAll(":", " ")}\n`,
+    `## ${titleOf(command)}\n`,
     `${summary ?? description}\n`,
     ...table([
       ...visible(args).map((arg) => row((arg.required ? arg.name : `[${arg.name}]`).toUpperCase(), arg)),
-      ...visible(flags).flatMap((flag) => (isSetting(flag) || isShared(flag) ? [] : flagRow(flag))),
+      ...rows,
     ]),
-    ...linkLine("[Settings](settings.md)", visible(flags).filter(isSetting)),
+    ...linkLine(`As for [${earlier}](#${earlier.replaceAll(" ", "-")})`, repeated),
+    ...(command.id === "sidecar"
+      ? ["The command also takes all flags of [the settings](settings.md).\n"]
+      : linkLine("[Settings](settings.md)", visible(flags).filter(isSetting))),
     ...linkLine("[Shared flags](#shared-flags)", visible(flags).filter(isShared)),
   ];
 }
 
 const shared = sharedRows();
+const described = new Map();
 const lines = [
-  ...commands.flatMap((command) => section(command, shared)),
+  ...commands.flatMap((command) => section(command, shared, described)),
   "## Shared flags\n",
   ...table([...shared.values()].sort((a, b) => (a < b ? -1 : 1))),
 ];

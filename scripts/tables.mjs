@@ -148,7 +148,11 @@ async function metricTables(before) {
       const labels = registry.getSingleMetric(name).labelNames.join(",");
       const series = labels === "" ? name : `${name}{${labels}}`;
       const mark = type === (name.endsWith("_total") ? "counter" : "gauge") ? "" : ` (${type})`;
-      return [name, `| \`${series}\`${mark} | ${summary(help, /^The label|exports/)} |`];
+      const meaning = summary(help, /^The label|exports/).replace(
+        /The placement leader exports .* a copy\./,
+        "(leader)",
+      );
+      return [name, `| \`${series}\`${mark} | ${meaning} |`];
     }),
   );
   const lines = before.split("\n").flatMap((line) => {
