@@ -2,7 +2,13 @@
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { testRunFolder } from "../harness/cluster.js";
-import { generateHistory, HARMFUL_HISTORIES, HEALTHY_HISTORIES } from "../harness/job-histories/generate.js";
+import {
+  generateHistory,
+  HARMFUL_HISTORIES,
+  HEALTHY_HISTORIES,
+  HISTORIES_PER_SERVER,
+  ROUNDS,
+} from "../harness/job-histories/generate.js";
 import { playHistories } from "../harness/job-histories/play.js";
 import { whyNoNewerNomad } from "../harness/job-lab.js";
 import { testUnless } from "../harness/needs.js";
@@ -10,8 +16,6 @@ import { builtRelease, whyNoRelease } from "../harness/released.js";
 
 const RELEASE_0_14 = "f9f139e3";
 const TIMEOUT_MS = 900_000;
-const HISTORIES_PER_SERVER = 150;
-const ROUNDS = 6;
 
 testUnless(whyNoNewerNomad).each([0, 150, 300, 450])(
   "stuckJobs: no write does harm, and no job whose updates succeed is held, from seed %d on",

@@ -43,6 +43,10 @@ export interface JobHistory {
   events: readonly HistoryEvent[];
 }
 
+/** The size of the long runs. */
+export const HISTORIES_PER_SERVER = 150;
+export const ROUNDS = 6;
+
 const PLAIN_SERVICE: JobShape = {
   type: "service",
   hasSecondGroup: false,

@@ -1,5 +1,6 @@
 /** Imitates a Nomad client. It runs nothing, but reports each allocation as its release would behave. */
 import { randomUUID } from "node:crypto";
+import { eventually } from "../cluster.js";
 import { goNow, type NomadRpc } from "../nomad-rpc.js";
 import type { Outcome } from "./generate.js";
 
@@ -17,6 +18,9 @@ export interface Allocation {
 /** The shortest delay of rescheduling has passed for a task that ended this long ago. */
 const FAILED_AGO_MS = 60_000;
 const CAPACITY = 100_000;
+
+/** A busy server gives up signing a client's identity after a second. A real client then calls again too. */
+const withRetries = (call: () => Promise<void>) => eventually(call, { timeoutMs: 120_000 });
 
 export const isAwaitingHealth = ({ ClientStatus, DesiredStatus, DeploymentStatus }: Allocation) =>
   DesiredStatus === "run" && ClientStatus === "running" && typeof DeploymentStatus?.Healthy !== "boolean";
@@ -36,14 +40,14 @@ export class ImitatedClient {
   ) {}
 
   async join(): Promise<void> {
-    await this.rpc("Node.Register", { Node: this.#node("initializing") });
-    await this.#call("Node.UpdateStatus", { NodeID: this.id, Status: "ready" });
+    await withRetries(() => this.rpc("Node.Register", { Node: this.#node("initializing") }));
+    await withRetries(() => this.#call("Node.UpdateStatus", { NodeID: this.id, Status: "ready" }));
   }
 
   /** A real client also registers again when its metadata has changed. */
   async writeRank(): Promise<void> {
     this.#rank += 1;
-    await this.#call("Node.Register", { Node: this.#node("ready") });
+    await withRetries(() => this.#call("Node.Register", { Node: this.#node("ready") }));
   }
 
   /** Takes the next step in the allocation's life, if one is due. */

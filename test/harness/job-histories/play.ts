@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connectNomad } from "../../../src/agents/nomad/connect.js";
 import { type NomadSettings, nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
 import { heldIds, holdsOn, type StuckJob } from "../../../src/agents/nomad/steering/stuck-job.js";
+import { forEachConcurrently } from "../../../src/base/for-each-concurrently.js";
 import type { JobHistory } from "./generate.js";
 import type { Allocation } from "./imitated-client.js";
 import { type NomadApi, withLoneServer } from "./lone-server.js";
@@ -32,7 +33,8 @@ const ROUNDS_PER_COLLECTION = 3;
 const LONGEST_HOLD_MS = 120_000;
 const POLL_MS = 100;
 /** Nomad's drainer collects its changes for a second, and the deployment watcher for a quarter of one. */
-const QUIET_POLLS = 14;
+const QUIET_POLLS = 20;
+const MAX_CONCURRENT_JOBS = 32;
 
 /** Pass the `connectNomad` of a release to test that one. */
 export function playHistories(histories: readonly JobHistory[], connect: Connect = connectNomad): Promise<Findings> {
@@ -146,7 +148,7 @@ class Trial {
   }
 
   async #forEachJob(act: (job: PlayedJob) => Promise<void>): Promise<void> {
-    await Promise.all(this.jobs.map(act));
+    await forEachConcurrently(this.jobs, MAX_CONCURRENT_JOBS, act);
   }
 
   #describe({ history: { shape, events } }: PlayedJob, finding: string): string {
