@@ -78,7 +78,7 @@ export class Loans {
       return isUnchanged && isMarked(machine) && rankOf(machine, POLICY) < NO_DATA;
     });
     return this.#hasLasted("miss", missed !== undefined, 4 * MINUTE_MS)
-      ? `the move of ${missed?.allocationName} to a borrower counts as a miss`
+      ? `the move of ${missed?.allocationId} to a borrower counts as a miss`
       : undefined;
   }
 

@@ -440,7 +440,7 @@ describe("a miss of rebalancing", () => {
     await nodesAfterMinutes(7);
     const ledger = await model.ledger();
     const atMs = model.time.nowMs() - Math.round(daysAgo * 86_400_000);
-    const groupAttempts = ledger.following?.groupAttempts?.map((one) => ({ ...one, misses, atMs, missedAtMs: atMs }));
+    const groupAttempts = ledger.following!.groupAttempts!.map((one) => ({ ...one, misses, atMs, missedAtMs: atMs }));
     await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...ledger, following: { stays: [], groupAttempts } }));
     return { ...setting, missesNow: async () => (await model.ledger()).following?.groupAttempts?.[0]?.misses };
   }
