@@ -1,7 +1,12 @@
 /** Computes the metrics on link faults and on the cluster's health when Prometheus scrapes them. */
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import type { SilencedFinding } from "../../beacon/diagnosis/silences/matching.js";
-import { type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
+import {
+  clusterHealthOf,
+  type ClusterHealthInputs,
+  type CurrentHealth,
+  currentHealthOf,
+} from "../../beacon/diagnosis/verdict.js";
 import type { Silence } from "../../beacon/silence.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -117,10 +122,10 @@ export class HealthMetrics {
       ? nodes.filter(({ alive }) => alive)
       : nodes.filter((node) => !this.#isSilentOnlyHere(node));
     const inputs = { nodes: judged, silent: view.outages(), nowMs, links: view.cache.links(nodes, nowMs) };
-    const verdict = currentHealthOf(inputs);
+    const verdict = healthOf(inputs);
     const counted = verdict.silenced.every(({ silence }) => isKnownKey(silence))
       ? verdict
-      : currentHealthOf({ heeds: isKnownKey, ...inputs });
+      : healthOf({ heeds: isKnownKey, ...inputs });
     return (this.#cached = { untilMs: clock.monoMs() + nodes.length * CACHE_TTL_PER_NODE_MS, nodes, verdict, counted });
   }
 
@@ -143,4 +148,10 @@ export class HealthMetrics {
 
 function isKnownKey({ mode }: Silence): boolean {
   return mode === "known";
+}
+
+/** The history is costly, but only it tells the last links of a repaired node from faults of their own. */
+function healthOf(inputs: ClusterHealthInputs): CurrentHealth {
+  const current = currentHealthOf(inputs);
+  return current.findings.some(({ scope }) => scope === "link") ? clusterHealthOf(inputs) : current;
 }

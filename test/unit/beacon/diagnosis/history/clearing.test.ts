@@ -1,10 +1,13 @@
 import { diagnoseCluster } from "../../../../../src/beacon/diagnosis/diagnosis.js";
 import { historyOf } from "../../../../../src/beacon/diagnosis/history/past.js";
 import { clusterHealthOf, healthForWorkOf } from "../../../../../src/beacon/diagnosis/verdict.js";
+import { ClusterCache } from "../../../../../src/beacon/quality/cluster-cache.js";
 import { listFaults } from "../../../../../src/cli/faults/fault-list.js";
 import { statusLineOf } from "../../../../../src/cli/faults/status-line.js";
 import { nodeStates } from "../../../../../src/cli/listings/node-state.js";
 import { verdictJson } from "../../../../../src/cli/faults/verdict-json.js";
+import { HealthMetrics } from "../../../../../src/sidecar/view/health-metrics.js";
+import { manualClock } from "../../../../harness/manual-clock.js";
 import type { FaultKindName } from "../../../../harness/stories/fault-kinds.js";
 import { playStory } from "../../../../harness/stories/play.js";
 
@@ -43,6 +46,19 @@ describe.each([
       const states = nodeStates(nodes, nowMs, verdict);
       expect(nodes.filter((_, i) => states[i]?.tone === "bad").map(({ name }) => name)).toEqual(["host-2"]);
       expect(states.filter(({ text }) => text.includes("link"))).toEqual([]);
+    }
+  });
+
+  test("the metrics still name the node, which keeps the alerts of its links quiet", async () => {
+    for (const { nodes, nowMs } of moments) {
+      const metrics = new HealthMetrics({
+        clock: manualClock(nowMs),
+        probe: { linkReports: () => [] },
+        view: { peek: async () => [...nodes], outages: () => [], cache: new ClusterCache() },
+        diagnosis: { current: undefined },
+        peerRecords: { members: [], isAlive: () => true },
+      });
+      expect(await metrics.findings()).toMatchObject([{ scope: "host", nodes: ["host-2"] }]);
     }
   });
 
