@@ -33,6 +33,11 @@ export const NO_SELECTION: Selection = { include: [], except: [], targetServices
 /** The jobs of `hypercore install`. */
 const INSTALLED_JOBS = ["hypercore-ibrl", "hypercore-ibrl-controller"];
 
+/** Returns true for a job of the install, and for a spawned workload. */
+export function isIbrlJob({ jobId }: JobName): boolean {
+  return jobId.startsWith(JOB_PREFIX) || INSTALLED_JOBS.includes(jobId);
+}
+
 /** Splits an entry into its two patterns. */
 export function parseEntry(entry: string): JobName {
   const [namespace = "", ...parts] = entry.split("/");
@@ -61,7 +66,7 @@ export function movableJobsFilter(selection: Selection): string {
 export function selectJob({ include, except }: SelectionEntries, name: JobName): SelectionVerdict {
   if (except.some((entry) => matchesEntry(entry, name))) return "excepted";
   if (!include.some((entry) => matchesEntry(entry, name))) return "unmatched";
-  return name.jobId.startsWith(JOB_PREFIX) || INSTALLED_JOBS.includes(name.jobId) ? "ibrl-job" : "selected";
+  return isIbrlJob(name) ? "ibrl-job" : "selected";
 }
 
 /** Returns the job with the `selection` and the `rebalanceMode` that result for it and for each of its groups. */

@@ -2,6 +2,7 @@
 import { launcherOf } from "../../../agents/nomad/job-name.js";
 import { groupBy } from "../../../base/group-by.js";
 import { someNames } from "../../../base/text/figure-text.js";
+import { selectionAdvice } from "../../../features/steering/explain/gathering.js";
 import { groupLabel, outdatedBlocksAdvice } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
 import { placesOf, urgencyOf, wouldGainFromMove } from "../../../features/steering/explain/row/row.js";
@@ -13,6 +14,7 @@ import {
   stateText,
 } from "../../../features/steering/explain/row/words.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
+import { printable } from "../../terminal/printable.js";
 import { paragraphsText } from "./job-explanation.js";
 
 interface Row {
@@ -41,7 +43,7 @@ const COLUMNS: Columns<Row> = {
     isLeftAligned: true,
     shrinkOrder: 1,
     wraps: true,
-    cell: ({ job, group }) => (job.launchesJobs && group.copies.length === 0 ? "no runs" : placesText(group.places)),
+    cell: (row) => placesCell(row),
   },
   balance: {
     isLeftAligned: true,
@@ -50,7 +52,7 @@ const COLUMNS: Columns<Row> = {
     cell: ({ group: { balance } }) => (balance ? BALANCE_WORDS[balance] : undefined),
     color: (_, { group: { balance, balanceNote } }) => {
       if (balance === "even") return GREEN;
-      return balanceNote !== null || wouldGainFromMove(balance) ? YELLOW : undefined;
+      return balanceNote !== null || wouldGainFromMove(balance) || balance === "incomplete" ? YELLOW : undefined;
     },
   },
   policy: { isLeftAligned: true, dropOrder: 1, cell: ({ group }) => group.policy ?? undefined },
@@ -68,8 +70,8 @@ const COLUMNS: Columns<Row> = {
 };
 
 const NO_JOBS = "Nomad has no service job. With ACLs, it shows only the jobs that NOMAD_TOKEN may read.";
-const SELECT_ADVICE =
-  "To let IBRL even a job out, add its NAMESPACE or NAMESPACE/JOB to --rebalance of `hypercore install`.";
+/** Matches a name such as eu-west-1a or zone-b, without its last letter. */
+const ZONE_STEM = /^.*[\d-](?=[a-z]$)/;
 
 export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
   const all = rowsOf(jobs);
@@ -123,6 +125,17 @@ function urgencyOfRow({ group }: Row): number {
   return group.keyWarnings.length > 0 ? Math.min(urgencyOf(group), 1) : urgencyOf(group);
 }
 
+/** Leaves `stem` out of the names that have it. */
+function placesCell({ job, group }: Row, stem = ""): string {
+  if (job.launchesJobs && group.copies.length === 0) return "no runs";
+  const shorten = (name: string) => (stemOf(name) === stem ? name.slice(stem.length) : name);
+  return placesText(group.places.map(({ name, count }) => ({ name: shorten(name), count })));
+}
+
+function stemOf(name: string): string | undefined {
+  return ZONE_STEM.exec(name)?.[0];
+}
+
 function stateCell({ state, keyWarnings }: GroupExplanation): string | undefined {
   const parts = [state ? stateText(state, Date.now()) : [], keyWarnings.map(({ summary }) => summary)].flat();
   return parts.join("; ") || undefined;
@@ -135,7 +148,27 @@ function tableOf(rows: readonly Row[], options: TableOptions) {
     rows.some(({ group }) => stateCell(group)) ? [] : "ibrl",
   ].flat();
   const table = layOutTable(COLUMNS, rows, options, [...hidden, "label"]);
-  return table.dropped.includes("group") ? layOutTable(COLUMNS, rows, options, [...hidden, "job", "group"]) : table;
+  if (!table.dropped.includes("group")) return table;
+  hidden.push("job", "group");
+  const labelled = layOutTable(COLUMNS, rows, options, hidden);
+  return labelled.lines.some((line) => line.includes("\n")) ? narrowTableOf(rows, options, hidden) : labelled;
+}
+
+/** The heading has the beginning that the zones share, and a long name gets a line of its own. */
+function narrowTableOf(rows: readonly Row[], options: TableOptions, hidden: readonly string[]) {
+  const stem = rows.flatMap(({ group }) => group.places.flatMap(({ name }) => stemOf(name) ?? []))[0];
+  const isLong = ({ label }: Row) => label.length > options.columns / 4;
+  const columns: Columns<Row> = {
+    ...COLUMNS,
+    label: { ...COLUMNS["label"], cell: (row) => (isLong(row) ? "" : row.label) },
+    places: {
+      ...COLUMNS["places"],
+      ...(stem && { heading: `RUNS IN ${printable(stem)}*` }),
+      cell: (row) => placesCell(row, stem),
+    },
+  };
+  const [heading = "", ...lines] = layOutTable(columns, rows, options, hidden).lines;
+  return { lines: [heading, ...rows.map((row, i) => `${isLong(row) ? `${printable(row.label)}\n` : ""}${lines[i]}`)] };
 }
 
 /** The sentences of a remedy can differ in a name or a number, so one group serves as the example. */
@@ -149,15 +182,18 @@ function remedyParagraphs(rows: readonly Row[]): string[][] {
 }
 
 function remediesFor(group: GroupExplanation): Remedy[] {
-  const { state, balance, balanceNote, reasonNotSteered, deploymentWait } = group;
+  const { state, balance, balanceNote, reasonToStayUneven, reasonNotSteered, deploymentWait } = group;
   const remedies = group.keyWarnings.map(({ summary, text }) => ({ heading: summary, text }));
   const add = (heading: string, text: string | null | undefined) => text && remedies.push({ heading, text });
   const { code = "", text } = state?.reason ?? {};
-  const isUneven = wouldGainFromMove(balance);
   if (state?.code === "blocked" ? code !== "ranks-mismatch" : code === "unhealthy") add(reasonWords(code), text);
-  if (state?.code === "not-selected" && text && isUneven) add(`not selected, ${reasonWords(code)}`, text);
-  if ((state === null || (state.code === "not-selected" && !text)) && isUneven && group.rebalances === null)
-    add("uneven", SELECT_ADVICE);
+  const isLeftAlone = state === null || state.code === "not-selected";
+  if (isLeftAlone && wouldGainFromMove(balance)) {
+    if (reasonToStayUneven) add(`uneven, ${reasonWords(reasonToStayUneven.code)}`, reasonToStayUneven.text);
+    else if (group.rebalances === null) add("uneven", selectionAdvice("NAMESPACE/JOB"));
+  }
+  if (isLeftAlone && balance === "incomplete")
+    add(balance, "The group does not run as many allocations as its count. `nomad job status JOB` says why.");
   const couldBeNearer = group.copies.some(({ betterNodes, isFarByDesign }) => betterNodes.length > 0 && !isFarByDesign);
   if (state?.code === "not-selected" && couldBeNearer) add("does not follow the ranks", group.reasonNotToFollow);
   if (reasonNotSteered !== null)

@@ -8,7 +8,7 @@ import type { Sites } from "../sites/site-latencies.js";
 import type { GroupRanking } from "./allowed-nodes.js";
 import { type FixContext, renderCommand } from "./fix.js";
 import { namespaceFlag } from "./group-notes.js";
-import { type Balance, NOT_PLANNED } from "./row/row.js";
+import { type Balance, NOT_PLANNED, type Reason } from "./row/row.js";
 import type { ClientRank, RankedGroup } from "./ranked-job.js";
 
 export interface GatheringContext extends FixContext {
@@ -54,16 +54,25 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
 
 /** Says what is uneven, and what IBRL will do about it. `leadersReason` is why the leader has not moved an allocation yet. */
 export function rebalancingNote({ job, group }: GroupRanking, leadersReason: string | undefined): string | undefined {
-  const { mode, isTurnedOff, skipped, obstacle, uneven } = group.rebalancing ?? {};
+  const { mode, obstacle, uneven } = group.rebalancing ?? {};
   const isNamedForFollowing = group.hasOptedIn === true && obstacle === group.reasonNotToFollow;
   const refusal = obstacle && `IBRL does not rebalance the group.${isNamedForFollowing ? "" : ` ${obstacle}`}`;
   if (uneven === undefined) return (mode && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
   const what = unevenText(uneven, group.copies.length);
   if (mode !== undefined) return `${what} ${refusal ?? leadersReason ?? NOT_PLANNED.text}`;
-  if (isTurnedOff)
-    return `${what} Rebalancing is turned off for the group, by a key in its meta or by --rebalance-except.`;
-  const advice = `To let IBRL even the group out, add ${job.namespace}/${job.jobId} to --rebalance of \`hypercore install\`.`;
-  return `${what} ${skipped?.text ?? advice}${obstacle ? ` ${obstacle}` : ""}`;
+  return `${what} ${reasonToStayUneven(group)?.text ?? selectionAdvice(`${job.namespace}/${job.jobId}`)}`;
+}
+
+/** Returns undefined if selecting the job would be enough to even the group out. */
+export function reasonToStayUneven({ rebalancing }: RankedGroup): Reason | undefined {
+  const { isTurnedOff, skipped, obstacle, obstacleCode: code = "job-file" } = rebalancing ?? {};
+  const turnedOff = "Rebalancing is turned off for the group, by a key in its meta or by --rebalance-except.";
+  if (isTurnedOff) return { code: "turned-off", text: turnedOff };
+  return skipped ?? (obstacle === undefined ? undefined : { code, text: `IBRL would not move the group. ${obstacle}` });
+}
+
+export function selectionAdvice(job: string): string {
+  return `To let IBRL even the group out, add ${job} to --rebalance of \`hypercore install\`.`;
 }
 
 /** Returns the cause and the remedy, if only a change of the job file or of the clients would even the group out. */

@@ -29,6 +29,7 @@ import {
   gatheringNote,
   idleSpreadNote,
   onlySide,
+  reasonToStayUneven,
   rebalancingNote,
   remoteWarning,
   spreadsOverSides,
@@ -36,7 +37,7 @@ import {
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 import { rowOf } from "./row/group-row.js";
-import type { GroupRow } from "./row/row.js";
+import type { GroupRow, Reason } from "./row/row.js";
 import type { KeyWarning } from "./warnings/key-warnings.js";
 
 /** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -76,6 +77,8 @@ export interface GroupExplanation extends GroupRow, GroupFollowing {
   asksToRebalance: boolean;
   /** True if a move would bring the group nearer to its own spreads, or relieve a crowded client. */
   isUneven: boolean;
+  /** Why selecting the job would not even an uneven group out. */
+  reasonToStayUneven: Reason | null;
   /** What is uneven, and what IBRL will do about it or what keeps it from that. */
   rebalancingNote: string | null;
   /** The same note, if one client runs half of the group while an equally good one runs none. */
@@ -241,6 +244,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     rebalances: mode ?? null,
     asksToRebalance: mode !== undefined && hasKey === true,
     isUneven: uneven !== undefined,
+    reasonToStayUneven: (uneven && reasonToStayUneven(group)) ?? null,
     rebalancingNote: note,
     crowdingNote: uneven !== undefined && uneven.attribute === undefined ? note : null,
     blocks,

@@ -7,7 +7,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { DeployingGroups } from "../../../agents/nomad/steering/health.js";
 import { hasMoveMode } from "../../../agents/nomad/steering/move-keys.js";
-import { notSelectedText, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
+import { isIbrlJob, notSelectedText, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
@@ -138,7 +138,7 @@ export class RankedJobReader {
         .flatMap((one) => (healthOf ? { allocationId: one.id, node: one.clientName, ...healthOf(one) } : []));
       const { services } = group;
       const isDeploying = deploying.all.includes(groupName);
-      const ofKeys = keyWarnings(job.document, groupName);
+      const ofKeys = isIbrlJob(job) ? [] : keyWarnings(job.document, groupName);
       const hasChoice = policies.length > 0 || (isJudged && group.count > 1);
       const ranked = {
         name: groupName,
@@ -272,7 +272,8 @@ function wantsMoves(group: MovableGroup): boolean {
 }
 
 function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObstacle | undefined) {
-  const { hasRebalanceKey, selection } = group;
+  const { hasRebalanceKey } = group;
+  const selection = isIbrlJob(job) ? "ibrl-job" : group.selection;
   const isAsked = hasRebalanceKey || selection === "selected" || selection === "excepted";
   const isSkipped = !isAsked && selection !== "unmatched";
   return {

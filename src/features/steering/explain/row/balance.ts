@@ -1,5 +1,6 @@
 /** Judges how a complete group is spread out, by the leader's own measures. It does no I/O. */
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
+import { isIbrlJob } from "../../../../agents/nomad/steering/selection.js";
 import { type Layout, sidesOf } from "../../planner/measures.js";
 import { appliedSpreadsOf, type JobLayout, skewChange } from "../../planner/jobs/own-blocks.js";
 import { findUnevenness, type Unevenness } from "../../planner/rebalance/unevenness.js";
@@ -40,7 +41,8 @@ export function judgeBalance(inputs: BalanceInputs): JudgedBalance {
   const spreads = ownSpreadsIn(group);
   const bySides = hasSideSpread(group) ? balanceOfSides(inputs) : undefined;
   if (bySides !== undefined && bySides !== "even") return { balance: bySides };
-  for (const spread of spreads) {
+  // The controllers have a spread for each label that could name a zone, so most of those have no effect by design.
+  for (const spread of isIbrlJob(job) ? [] : spreads) {
     const balance = flawOf(spread, spreads, inputs);
     if (balance !== undefined) return { balance, attribute: spread.attribute };
   }

@@ -122,7 +122,7 @@ export function urgencyOf({ balance, state }: Pick<GroupRow, "balance" | "state"
   // A pause is the state of every group, so it says nothing about an even one.
   const isInHand = ["due", "moving", "waiting"].includes(state?.code ?? "") || (state?.code === "paused" && isUneven);
   if (isUneven && !isInHand && state?.code !== "off") return 2;
-  if (FLAWED.includes(balance)) return 3;
+  if (FLAWED.includes(balance) || (balance === "incomplete" && !isInHand)) return 3;
   if (isInHand) return 4;
   return balance === "even" || state?.code === "idle" ? 5 : 6;
 }

@@ -895,7 +895,7 @@ describe("jobOverviewText", () => {
       expect.stringMatching(/^ {2}The key ibrl_rebalance in the job's meta counts as "false"/),
       "",
       "uneven: blog",
-      expect.stringMatching(/^ {2}To let IBRL even a job out, add its NAMESPACE/),
+      expect.stringMatching(/^ {2}To let IBRL even the group out, add NAMESPACE\/JOB to --rebalance/),
       "",
       "Not listed: 1 group with a count of 1 or 0.",
       "`hypercore cluster explain JOB` has the details.",
@@ -906,6 +906,80 @@ describe("jobOverviewText", () => {
     const [table = ""] = jobOverviewText(await mixedJobs(), { columns: 80, color: false }).split("\n\n");
     expect(table.split("\n").filter(({ length }) => length > 80)).toEqual([]);
     expect(table).not.toContain("…");
+  });
+
+  test.each([80, 100])("keeps rows with long names short in %i columns", async (columns) => {
+    const zones = ["eu-west-1a", "eu-west-1b", "eu-west-1c"];
+    const jobs = (await mixedJobs()).slice(0, 5).map((job) => ({
+      ...job,
+      job: job.job === "mail" ? "checkout-payment-gateway" : job.job,
+      groups: job.groups.map((one) => ({
+        ...one,
+        places: one.places.map(({ count }, i) => ({ name: zones[i]!, count })),
+      })),
+    }));
+    expect(
+      jobOverviewText(jobs, { columns, color: false })
+        .split("\n")
+        .slice(0, 6)
+        .map((line) => line.replace(/ {2,}/g, " | ").replace(/ \| (POLICY|fast|-(?= \| -))/, "")),
+    ).toEqual([
+      "JOB | RUNS IN eu-west-1* | BALANCE | NEARNESS | IBRL",
+      "ops/checkout-payment-gateway",
+      " | a 3, b 0, c 0 | uneven | - | blocked: local data",
+      "docs | a 1, b 1, c 1 | even | - | blocked: local data",
+      "blog | a 3, b 0, c 0 | uneven | - | not selected",
+      "api | a 2, b 0, c 1 | even | 2 of 3 near | nothing to do",
+    ]);
+  });
+
+  test("before an install, advises selecting only the jobs that would then move", async () => {
+    const uneven = { onNodes: [1, 1, 2], group: ZONE_SPREAD, job: { Meta: {} }, nodes: [], isLeaderless: true };
+    const jobs = await Promise.all([
+      named("blog", uneven),
+      named("frozen", { ...uneven, job: { Meta: { ibrl_rebalance: "false" } } }),
+      named("mail", { ...uneven, group: withVolume("spool"), job: KEYED }),
+      named("queue", { ...uneven, group: withVolume("spool") }),
+    ]);
+    expect(jobOverviewText(jobs, PLAIN).match(/^uneven.*/gm)).toEqual([
+      "uneven: blog",
+      "uneven, turned off: frozen",
+      "uneven, local data: mail and queue",
+    ]);
+    expect(jobExplanationText(jobs[3], PLAIN)).not.toContain("--rebalance");
+  });
+
+  test("puts a group that lacks allocations above those that need nothing", async () => {
+    const plain = { group: { ...ZONE_SPREAD, Count: 3 }, job: { Meta: {} } };
+    const jobs = await Promise.all([
+      named("blog", { ...plain, onNodes: [1, 3, 4] }),
+      named("etcd", { ...plain, onNodes: [] }),
+    ]);
+    expect(jobOverviewText(jobs, PLAIN)).toMatch(
+      /\netcd .* incomplete .*\nblog .*\n\nincomplete: etcd\n.*nomad job status/,
+    );
+  });
+
+  test("finds no fault with the files of IBRL's own jobs", async () => {
+    const Spreads = ["${meta.zone}", "${node.datacenter}", "${node.unique.id}"].map((Attribute) => ({ Attribute }));
+    const controller = (onNodes: number[]) =>
+      named("hypercore-ibrl-controller", {
+        onNodes,
+        group: { Affinities: null, Spreads, Count: 2 },
+        job: { Meta: {} },
+      });
+    const Meta = { ibrl_cpu_mhz: "100", ibrl_placed: "{}" };
+    const spawned = named("ibrl-904ff4cd", { onNodes: [1], group: { ...ZONE_SPREAD, Count: 1 }, job: { Meta } });
+    expect(
+      jobOverviewText([await controller([1, 3]), await spawned], PLAIN)
+        .split("\n")
+        .slice(1, 4),
+    ).toEqual([
+      expect.stringMatching(/^hypercore-ibrl-controller .* even +not selected: IBRL's own$/),
+      "",
+      "Not listed: 1 group with a count of 1 or 0.",
+    ]);
+    expect(jobOverviewText([await controller([1, 2])], PLAIN)).toMatch(/uneven, IBRL's own.*\n.*never selects/);
   });
 
   test("leaves out what IBRL does if it is not installed", async () => {
