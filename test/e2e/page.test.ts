@@ -5,7 +5,7 @@ import type { Browser, Locator, Page } from "playwright-core";
 import { disturbNode } from "../../src/dev/faults/disturb-node.js";
 import type { LocalCluster, LocalNode } from "../../src/dev/local-cluster.js";
 import { WorkloadClient } from "../../src/features/pinned-workloads/api/workload-client.js";
-import { plainEnvironment, runCli } from "../harness/built-cli.js";
+import { runCli } from "../harness/built-cli.js";
 import { cutOffTexts, DEVICES, isInSight, launchBrowser, press, savePicture } from "../harness/browser.js";
 import { eventually, startTestCluster, stopTestCluster, TEST_FOLDER_PREFIX } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -159,11 +159,11 @@ describe("web UI: with a server, an ineligible client and two namespaces", () =>
     return nomad("jobs", { Job: nomadJob(id, ["/bin/sleep", "600"], parts) });
   };
   const cli = async (...args: string[]): Promise<string> => {
-    const env = plainEnvironment({
+    const env = {
       ...node(0).sidecarEnv,
       CONSUL_HTTP_ADDR: node(0).consul.httpUrl,
       NOMAD_ADDR: `http://${node(0).nomad?.httpAddr}`,
-    });
+    };
     const { stdout, stderr, code } = await runCli(args, env);
     expect({ code, stderr }).toMatchObject({ code: 0 });
     return stdout;

@@ -3,6 +3,7 @@
  * suspect node gets its own row within its group's space. One bad node therefore appears as one thin cross in a cluster
  * of any size, and no other row moves.
  */
+import { compareNames } from "../../base/text/natural-order.js";
 import { groupByKey } from "../../base/group-by.js";
 
 export interface MatrixNode {
@@ -157,8 +158,4 @@ function rangeText(first: string, last: string): string {
   if (first === last) return first;
   const word = /^.*?(?=\d+$)/.exec(first)?.[0] ?? "";
   return `${first} – ${word !== "" && last.startsWith(word) ? last.slice(word.length) : last}`;
-}
-
-function compareNames(a: string, b: string): number {
-  return a.localeCompare(b, "en", { numeric: true });
 }

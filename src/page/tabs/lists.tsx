@@ -4,8 +4,6 @@ import { useState } from "preact/hooks";
 
 const ROWS_PER_PAGE = 50;
 
-export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
-
 /** Returns the rows to draw, and the button that adds a page of them. */
 export function usePages<Row>(all: readonly Row[], firstRows = ROWS_PER_PAGE) {
   const [maxRows, setMaxRows] = useState(firstRows);

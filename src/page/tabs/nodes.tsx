@@ -1,11 +1,12 @@
 /** Shows the table of all hosts, with a text filter. Bad hosts come first unless the user sorts by another column. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
+import { compareNames } from "../../base/text/natural-order.js";
 import { percentText } from "../../base/text/figure-text.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 import { formatDollars, formatDuration, formatUptime, formatMbit } from "../../cli/terminal/format-values.js";
 import { countedNames } from "../../cli/faults/problems.js";
-import { compareNames, Filter, matches, usePages } from "./lists.js";
+import { Filter, matches, usePages } from "./lists.js";
 import { nomadStateOf } from "./nomad.js";
 import { ItemLink } from "../address/router.js";
 import { cluster, verdictKey } from "../state.js";

@@ -1,12 +1,13 @@
 /** Shows the workloads, sorted by job, with the reason for their placement. */
 import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
+import { compareNames } from "../../base/text/natural-order.js";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
 import { Outdated } from "../outdated.js";
 import { fetchJson } from "../requests.js";
 import { cluster, nowMs } from "../state.js";
 import { Sentence } from "../words.js";
-import { compareNames, Filter, matches, usePages } from "./lists.js";
+import { Filter, matches, usePages } from "./lists.js";
 import type { PageNode } from "../../sidecar/view/live-state.js";
 
 interface PlacementReason {

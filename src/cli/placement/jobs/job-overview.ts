@@ -8,6 +8,7 @@ import type { GroupExplanation, JobExplanation } from "../../../features/steerin
 import { placesOf, urgencyOf, wouldGainFromMove } from "../../../features/steering/explain/row/row.js";
 import {
   BALANCE_WORDS,
+  isRemarkable,
   nearnessText,
   placesText,
   reasonWords,
@@ -50,10 +51,7 @@ const COLUMNS: Columns<Row> = {
     shrinkOrder: 3,
     wraps: true,
     cell: ({ group: { balance } }) => (balance ? BALANCE_WORDS[balance] : undefined),
-    color: (_, { group: { balance, balanceNote } }) => {
-      if (balance === "even") return GREEN;
-      return balanceNote !== null || wouldGainFromMove(balance) || balance === "incomplete" ? YELLOW : undefined;
-    },
+    color: (_, { group: { balance } }) => (balance === "even" ? GREEN : isRemarkable(balance) ? YELLOW : undefined),
   },
   policy: { isLeftAligned: true, dropOrder: 1, cell: ({ group }) => group.policy ?? undefined },
   nearness: {

@@ -6,6 +6,7 @@ import { decodeMovableJob, type MovableJob } from "../../../agents/nomad/steerin
 import type { NomadUserJobs } from "../../../agents/nomad/user-jobs.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { someNames } from "../../../base/text/figure-text.js";
+import { compareNames } from "../../../base/text/natural-order.js";
 import { type ClusterFacts, RankedJobReader } from "../../../features/steering/explain/job-reader.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import type { HealthReader } from "../../../features/steering/health/health-reader.js";
@@ -15,7 +16,6 @@ import { policiesOf } from "../../../features/steering/planner/jobs/movable-grou
 import { systemClock } from "../../../runtime/clock.js";
 
 const MAX_CONCURRENT_READS = 4;
-const NOT_DEPLOYING = { all: [], unplaced: [] };
 
 /**
  * Returns the jobs by namespace and name, and a warning that names those which Nomad lists but does not return. With
@@ -47,11 +47,11 @@ export async function readServiceJobs(
   const jobs: RankedJob[] = [];
   await forEachConcurrently(listed, MAX_CONCURRENT_READS, async (job) => {
     const key = jobKey(job);
-    jobs.push(await reader.complete(job, running.get(key) ?? [], deployments.get(key) ?? NOT_DEPLOYING));
+    jobs.push(await reader.complete(job, running.get(key) ?? [], deployments.get(key)));
   });
   const labels = refused.map(({ label }) => label).sort();
   return {
-    jobs: jobs.sort((a, b) => a.namespace.localeCompare(b.namespace) || a.jobId.localeCompare(b.jobId)),
+    jobs: jobs.sort((a, b) => compareNames(a.namespace, b.namespace) || compareNames(a.jobId, b.jobId)),
     warnings: refusal ? [`Cannot read ${someNames(labels)} from Nomad: ${refusal.error.message}`] : [],
   };
 }

@@ -70,6 +70,7 @@ export function clusterFactsOf(nodes: readonly NodeView[], documents: readonly S
 export type ClientsById = Map<string, Promise<NomadClient | undefined>>;
 
 const MAX_CONCURRENT_READS = 4;
+const NOT_DEPLOYING: DeployingGroups = { all: [], unplaced: [] };
 
 const poolOf = ({ pool }: MovableJob) => pool || "default";
 
@@ -103,7 +104,7 @@ export class RankedJobReader {
    * Completes a job from a list of all jobs, whose allocations need no task states. Only a job that IBRL may move costs
    * further requests, for its health. Rejects with NomadError.
    */
-  async complete(listed: MovableJob, running: readonly GroupAllocation[], deploying: DeployingGroups) {
+  async complete(listed: MovableJob, running: readonly GroupAllocation[], deploying = NOT_DEPLOYING) {
     const job = withSelection(listed, this.facts.selection);
     const health = job.isService && [...job.groups.values()].some(wantsMoves) ? this.deps.health : undefined;
     const allocations = health ? await this.deps.steering.allocations(job) : running;

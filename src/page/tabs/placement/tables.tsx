@@ -3,15 +3,19 @@ import { signal } from "@preact/signals";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { formatUtcTime } from "../../../base/text/time-text.js";
 import type { PageMove, PageRow } from "../../../features/steering/api/placement/fields.js";
-import type { Balance } from "../../../features/steering/explain/row/row.js";
-import { BALANCE_WORDS, nearnessText, placesText, stateText } from "../../../features/steering/explain/row/words.js";
+import {
+  BALANCE_WORDS,
+  isRemarkable,
+  nearnessText,
+  placesText,
+  stateText,
+} from "../../../features/steering/explain/row/words.js";
 import { openTab } from "../../address/router.js";
 import { cluster } from "../../state.js";
 import { matches, usePages } from "../lists.js";
 
 /** The rows that need a person come first, so a few are enough to keep both tables in sight. */
 const FIRST_ROWS = 10;
-const UNREMARKABLE: readonly (Balance | null)[] = ["even", "no-spread", "incomplete", "deploying", "unknown", null];
 
 /** True from a click on the link to the moves until their table is in sight. */
 const wantsMoves = signal(false);
@@ -54,7 +58,7 @@ export function JobTable({ found, total }: { found: readonly PageRow[]; total: n
                 <tr key={`${label} ${row.policy}`}>
                   <td>{label}</td>
                   <td>{places}</td>
-                  <td class={UNREMARKABLE.includes(row.balance) ? "" : "degraded"}>{balance}</td>
+                  <td class={isRemarkable(row.balance) ? "degraded" : ""}>{balance}</td>
                   {hasNearness && <td>{nearness}</td>}
                   <td class={row.state?.code === "blocked" ? "bad" : row.state?.code === "idle" ? "quiet" : ""}>
                     {state}

@@ -3,12 +3,12 @@ import { useState } from "preact/hooks";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { groupBy } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
+import { compareNames } from "../../../base/text/natural-order.js";
 import { rankWords } from "../../../cli/placement/jobs/rank-text.js";
 import type { PageAllocation, PageZone, Picture, RankedNode } from "../../../features/steering/api/placement/fields.js";
 import { RANK } from "../../../features/steering/ranks/rank.js";
 import { cluster } from "../../state.js";
 import { compactLatencyText } from "../../words.js";
-import { compareNames } from "../lists.js";
 import { MoveArrows } from "./arrows.js";
 
 /** If any zone has more nodes, or the picture more jobs, all zones show counts. */

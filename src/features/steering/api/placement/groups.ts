@@ -24,8 +24,6 @@ export interface ShownGroup {
   allocations: LocatedAllocation[];
 }
 
-const NOT_DEPLOYING = { all: [], unplaced: [] };
-
 /** Adds the signed allocations to the jobs, and reads no health. Rejects with NomadError. */
 export async function completeJobs(
   jobs: readonly MovableJob[],
@@ -41,7 +39,7 @@ export async function completeJobs(
         .filter(isLive)
         .map((one) => asListedByNomad(one, group, job.version)),
     );
-    const deploying = (await cache.deployments()).get(jobKey(job)) ?? NOT_DEPLOYING;
+    const deploying = (await cache.deployments()).get(jobKey(job));
     // The balance of 200 jobs on 300 clients takes half a second, which must neither recur at each poll nor block the sidecar.
     const complete = () => setImmediate().then(() => reader.complete(job, live, deploying));
     completed.push(await cache.derived([jobKey(job), ...live.map(({ id }) => id)].join(), complete));

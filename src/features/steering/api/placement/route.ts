@@ -2,6 +2,7 @@
 import pLimit from "p-limit";
 import { NomadError } from "../../../../agents/nomad/api.js";
 import { READ_METHODS, type Routes } from "../../../../api/server/http-route.js";
+import { compareNames } from "../../../../base/text/natural-order.js";
 import type { ClusterCache } from "../../../../beacon/quality/cluster-cache.js";
 import { hasVisibleValues, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../../policy/decide.js";
@@ -43,7 +44,6 @@ interface Snapshot {
   drawn: Map<string | undefined, PagePlacement>;
 }
 
-const BY_NAME = new Intl.Collator("en", { numeric: true });
 const MIN_TTL_MS = 1_500;
 /** The cost of a snapshot grows with the cluster. */
 const TTL_PER_NODE_MS = 10;
@@ -122,9 +122,7 @@ export class PlacementReader {
       gaps,
       pause: pauseStatusIn(documents, nowMs),
       pauses: inputs.pauses,
-      rows: groups
-        .map(({ row }) => row)
-        .sort((a, b) => urgencyOf(a) - urgencyOf(b) || BY_NAME.compare(a.label, b.label)),
+      rows: groups.map(({ row }) => row).sort((a, b) => urgencyOf(a) - urgencyOf(b) || compareNames(a.label, b.label)),
       moves: movesOf(documents, ledger, new Map(groups.map(({ name, row }) => [groupKey(name), row.label]))),
     };
     const draw = async (policy: string | undefined): Promise<PagePlacement> => {

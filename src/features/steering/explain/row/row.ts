@@ -4,6 +4,7 @@
  */
 import { DRY_RUN, type MoveMode } from "../../../../agents/nomad/steering/move-keys.js";
 import { groupByKey } from "../../../../base/group-by.js";
+import { compareNames } from "../../../../base/text/natural-order.js";
 import { classOf } from "../../moves/stay-reason.js";
 
 /** The codes are in the JSON of `cluster explain`, so each keeps its name. */
@@ -109,11 +110,9 @@ export function wouldGainFromMove(balance: Balance | null): boolean {
 export function placesOf(used: readonly string[], usable: readonly string[] = []): Place[] {
   const byName = groupByKey(used, (name) => name);
   return [...new Set([...used, ...usable])]
-    .sort(NATURAL_ORDER.compare)
+    .sort(compareNames)
     .map((name) => ({ name, count: byName.get(name)?.length ?? 0 }));
 }
-
-const NATURAL_ORDER = new Intl.Collator("en", { numeric: true });
 
 /** Returns the row's position in a table. The rows that need a person have the lowest numbers. */
 export function urgencyOf({ balance, state }: Pick<GroupRow, "balance" | "state">): number {

@@ -17,6 +17,11 @@ export const BALANCE_WORDS: Readonly<Record<Balance, string>> = {
   unknown: "unknown",
 };
 
+/** Returns true if both tables highlight the balance. */
+export function isRemarkable(balance: Balance | null): boolean {
+  return balance !== null && !["even", "no-spread", "deploying", "unknown"].includes(balance);
+}
+
 const STATE_WORDS: Readonly<Record<MoveState["code"], string>> = {
   idle: "nothing to do",
   due: "moves soon",
