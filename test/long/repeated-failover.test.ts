@@ -197,7 +197,7 @@ test(
       await page.goto(`http://${cluster.nodes[2]?.sidecar?.httpAddr ?? ""}`);
       await page.getByRole("tab", { name: "Workloads" }).click();
       await eventually(
-        async () => expect(await page.locator(".works li", { hasText: reason }).count()).toBe(3),
+        async () => expect(await page.locator(".down li", { hasText: reason }).count()).toBe(3),
         WITHIN,
       );
     } finally {
