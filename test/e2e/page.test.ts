@@ -206,7 +206,9 @@ describe("web UI: with a server, an ineligible client and two namespaces", () =>
     const listed = nodes.flatMap((one) =>
       (one.workloads ?? []).map(({ name, namespace, status }) => [name, namespace, one.node, status]),
     );
-    expect(listed.filter(([name]) => name === "video").sort()).toEqual(videos);
+    expect(listed.filter(([name]) => name === "video").sort((a, b) => String(a).localeCompare(String(b)))).toEqual(
+      videos,
+    );
   }, 120_000);
 
   test("Try a policy has the places and scores of `policy rank`, through a sidecar and with --consul", async () => {

@@ -112,7 +112,10 @@ function listing(listed: string, meta = ""): Shape {
 
 /** The task `proxy` declares the service, and passes each request on to the task `main`. */
 function behindProxy(inApplication: string): string {
-  const proxy = server({ ports: "$NOMAD_PORT_http $NOMAD_PORT_app", more: `${FULL_DELAY}\n${service(check("ready"))}` });
+  const proxy = server({
+    ports: "$NOMAD_PORT_http $NOMAD_PORT_app",
+    more: `${FULL_DELAY}\n${service(check("ready"))}`,
+  });
   const application = server({ ports: "$NOMAD_PORT_app", more: inApplication });
   return ['network {\nport "http" {}\nport "app" {}\n}', named("proxy", proxy), application].join("\n");
 }

@@ -199,9 +199,11 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
     });
     // A timeout ends the search, because the next job could take as long. The round still writes what it has learnt.
-    const step = await found.catch((error: unknown) =>
-      isTimeout(error) ? void round.failLater(error) : Promise.reject(error),
-    );
+    const step = await found.catch((error: unknown) => {
+      if (!isTimeout(error)) throw error;
+      round.failLater(error);
+      return undefined;
+    });
     // All moves have ended. Their success does not predict that of the next failover's moves, so the limit starts again.
     if (step === undefined && replacing.length === 0) this.limit.reset();
     const following = this.#followingAfter(search);

@@ -71,7 +71,10 @@ export function groupsOf(
   const isUncounted = ({ copies, count = 0 }: RankedGroup) => isPartial && copies.length < count;
   const uncounted = new Set(job.groups.filter(isUncounted).map(({ name }) => name));
   // Without a balance of its own, a group gets the one that the leader reports.
-  const withoutCount = ({ balance: _, ...group }: RankedGroup) => ({ ...group, problems: [] });
+  const withoutCount = (group: RankedGroup) => {
+    const { balance: _, ...rest } = group;
+    return { ...rest, problems: [] };
+  };
   const groups = job.groups.map((group) => (isUncounted(group) ? withoutCount(group) : group));
   const explained = explainJob({ ...job, groups }, inputs);
   return explained.groups.filter(isShown).map(({ group, policy, count, places, balance, nearness, state }) => {
