@@ -59,7 +59,7 @@ export class Safety {
     const others = this.world.nomad.allocations
       .filter((one) => one.placed.group === group && one !== allocation)
       .filter((one) => !earlier.some((stop) => stop.allocation === one));
-    const needed = group.minHealthy ?? (group.count === 2 ? 1 : 2);
+    const needed = group.minHealthy ?? (this.world.nomad.groupOf(allocation).count === 2 ? 1 : 2);
     const healthy = others.filter(({ lastHealthyAtMs }) => isRecent(lastHealthyAtMs)).length;
     if (healthy < needed) return `leaves ${healthy} healthy, instead of ${needed}`;
     if (isWorker(allocation)) return undefined;
