@@ -12,6 +12,7 @@ export const CGROUP_ROOT = "/sys/fs/cgroup";
 const NETNS_DIRECTORY = "/run/netns";
 /** Since Nomad 1.7, all clients of a machine put their tasks here. These groups stay, because an idle client needs them. */
 const SHARED_CGROUPS = ["nomad.slice/share.slice", "nomad.slice/reserve.slice", "cpuset/nomad/reserve"];
+const EXIT_TIMEOUT_MS = 10_000;
 
 /** Call this after the processes have ended, and before the directory with the clients' data is deleted. */
 export function removeNomadLeftovers(folder: string, cgroupRoot = CGROUP_ROOT, netnsRoot = NETNS_DIRECTORY): void {
@@ -82,10 +83,22 @@ export function listDirectoryOrEmpty(folder: string): string[] {
   }
 }
 
-/** Removes a cgroup, children first. It throws while a process is in it. */
+/** Removes a cgroup, children first. It throws if a process stays in it. */
 export function removeCgroup(group: string): void {
   for (const entry of readdirSync(group, { withFileTypes: true })) {
     if (entry.isDirectory()) removeCgroup(join(group, entry.name));
   }
-  rmdirSync(group);
+  // A killed process no longer shows its cgroup in /proc, while its other threads can still be ending there.
+  for (const deadlineMs = performance.now() + EXIT_TIMEOUT_MS; ; sleepSync(50)) {
+    try {
+      return rmdirSync(group);
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== "EBUSY" || performance.now() > deadlineMs) throw error;
+    }
+  }
+}
+
+/** The clean-up also runs at the exit of the process, where nothing can be awaited. */
+function sleepSync(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
