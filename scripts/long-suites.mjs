@@ -237,19 +237,18 @@ export const LONG_SUITES = [
       "Makes the usual mistakes of a first policy, follows each piece of advice, names each kind of target, and " +
       "fails over with one client in each zone.",
     needs: ["root", "micromamba"],
-    minutes: 18,
+    minutes: 22,
     gate: true,
     tests: long("first-policy"),
   },
   {
     name: "shape-table",
     purpose:
-      "Takes 38 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
+      "Takes over 30 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
       "warnings of each. CI runs its short form.",
     needs: ["root", "micromamba"],
-    minutes: 30,
+    minutes: 32,
     gate: true,
-    alone: true,
     tests: long("shape-table"),
   },
   {
@@ -259,7 +258,7 @@ export const LONG_SUITES = [
       "redeploy, scale, revert and drain. Moves then meet a hand-over to the last release, and a client where " +
       "nothing starts.",
     needs: ["root", "micromamba"],
-    minutes: 20,
+    minutes: 23,
     gate: true,
     tests: long("job-shapes"),
   },

@@ -64,6 +64,11 @@ async function hypercore(args: string, expectedCode = 0): Promise<string> {
   return stdout;
 }
 
+/** Returns the message of a command that must exit with 1, on one line. */
+async function refusalOf(args: string): Promise<string> {
+  return (await hypercore(args, 1)).replaceAll(/[\s›]+/g, " ");
+}
+
 /** Returns the first command in the text that begins with these words. */
 function advised(text: string, start: string): string {
   const [command] = new RegExp(`${start}[^\`\n]*`).exec(text) ?? [];
@@ -99,7 +104,7 @@ step("without the ACL rule to read the service, the command names it, and the in
     `hypercore acl render --role controller | sed 's/service_prefix ""/service "ibrl-beacon"/' |`,
     "consul acl policy update -name $name -rules -",
   );
-  expect(await hypercore("policy put unreadable --near cache", 1)).toMatch(/is stored, but .*service:read/s);
+  expect(await refusalOf("policy put unreadable --near cache")).toMatch(/is stored, but .*service:read/);
   await lab.install();
   expect(await hypercore("policy put unreadable --near cache")).toContain("Nomad shows the ranks");
 });
@@ -205,8 +210,7 @@ independentCase("a replica that only warns gets no rank 1, and a second primary 
   await setCheck(0, "passing");
   await setCheck(2, "passing");
   await expectFrozen(/"ledger" is on 2 hosts: node-1, node-3/);
-  const refusal = await hypercore("policy put near-ledger --near ledger", 1);
-  expect(refusal.replaceAll(/[\s›]+/g, " ")).toContain("put near-ledger --several-hosts");
+  expect(await refusalOf("policy put near-ledger --near ledger")).toContain("put near-ledger --several-hosts");
   await hypercore("policy put near-ledger --several-hosts");
   await expectBest("near-ledger", ranksByHost(1, [2, 3, 4], 1));
 });
@@ -228,7 +232,7 @@ independentCase("with one client in each zone, one stop brings two of three allo
 
 independentCase("a policy in use is neither replaced nor removed", async () => {
   expect(await hypercore("policy put near-pg --near replica.postgres", 1)).toContain("--force");
-  expect((await hypercore("policy remove near-pg", 1)).replaceAll(/[\s›]+/g, " ")).toContain("used by api");
+  expect(await refusalOf("policy remove near-pg")).toContain("used by api");
 });
 
 independentCase("the manual's commands change one node's price, and replace only its sidecar", async () => {

@@ -35,7 +35,11 @@ const WIRE_US = 110;
 const ZONES = ["servers", "a", "a", "b", "b", "a", "b"];
 const DATABASE_HOSTS = { a: 5, b: 6 };
 const BEST_IN = { a: ranksByHost(5, 1, 1, [3, 4], [3, 4]), b: ranksByHost(5, [3, 4], [3, 4], 1, 1) };
+/** The ranks of node-1, which has no sidecar, and of the two clients that outlast the other zone. */
+const SURVIVORS_BEST = "511";
 const MANAGED_ADDRESSES = { a: "10.0.1.9", b: "10.0.2.9" };
+/** node-1 is a node without a sidecar, where this command does not turn to Consul by itself. */
+const FAULTS = "hypercore cluster faults --consul";
 const POLICIES = ["near-pg", "near-redis", "near-orders"];
 
 const webJob = (name: string, policy: string, count = 3, provider = "consul") => ({ name, policy, count, provider });
@@ -134,7 +138,7 @@ function expectPrimaryIn(zone: Zone, service: string): Promise<void> {
 
 /** Returns the job's moves as `cluster faults` lists them, the oldest first. */
 async function movesOf({ name }: Job): Promise<LedgerAction[]> {
-  const { actions } = JSON.parse(await lab.run("hypercore cluster faults --json")) as { actions: LedgerAction[] };
+  const { actions } = JSON.parse(await lab.run(`${FAULTS} --json`)) as { actions: LedgerAction[] };
   return actions.filter(({ jobId }) => jobId === name).reverse();
 }
 
@@ -245,11 +249,13 @@ independentCase("the first stop came after the short wait, and each allocation w
 independentCase("the dry run has recorded the move that its twin made first, and has stopped nothing", async () => {
   const [[move], records] = [await movesOf(TWIN), await movesOf(DRY)];
   expect(records).toMatchObject([{ what: "followed", isDryRun: true }]);
+  // The two jobs can begin on different clients, and noise gives those of the old zone rank 3 or 4.
   const causeOf = (action?: LedgerAction) =>
-    action?.reason.replaceAll(/^.*group \w+\. | The replacement landed.*/g, "");
+    action?.reason.replaceAll(/^.*group \w+\. |(?<=rank )[34]| The replacement landed.*/g, "");
   expect(causeOf(records[0])).toBe(causeOf(move));
   expect(await allocationsOf(DRY)).toMatchObject(Array(DRY.count).fill({ DesiredStatus: "run" }));
-  expect(await lab.run(printedBlock("follow-ranks.md", "sh", "--since 7d"))).toContain("would move an allocation");
+  const lastWeeksFaults = printedBlock("follow-ranks.md", "sh", "--since 7d").trim();
+  expect(await lab.run(`${lastWeeksFaults} --consul`)).toContain("would move an allocation");
   expect(await explain("dry")).toMatch(/Dry run: .*would have moved the allocation/s);
 });
 
@@ -259,10 +265,10 @@ independentCase("one message tells how the jobs followed Patroni, and none blame
   report([...lab.infos(), ...lab.messages()].join("\n"));
   const primary = lab.node(DATABASE_HOSTS[second]).name;
   expect(aboutPatroni()).toEqual([
-    expect.stringMatching(`postgres has moved, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`),
+    expect.stringMatching(`postgres. has moved, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`),
   ]);
   expect(lab.messages().filter((text) => /node-[67]/.test(text))).toEqual([]);
-  expect(await lab.run("hypercore cluster faults")).toMatch(/noticed a failover +primary\.postgres has moved/);
+  expect(await lab.run(FAULTS)).toMatch(/noticed a failover\s+`?primary\.postgres`?\s+has\s+moved/);
 });
 
 step(
@@ -275,7 +281,7 @@ step(
     await Promise.all([
       expectPrimaryIn(first, "postgres").then(() => report("Patroni has a new primary")),
       expectHealthyIn(first, API).then(() => report("the job is complete")),
-      lab.expectRanks(API.policy, "511").then(() => report("the remaining clients have rank 1")),
+      lab.expectRanks(API.policy, SURVIVORS_BEST).then(() => report("the remaining clients have rank 1")),
     ]);
   },
 );

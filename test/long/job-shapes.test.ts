@@ -363,11 +363,13 @@ describe("a following job that may leave the workers", () => {
   /** Nomad drops a constraint in place, so only IBRL then moves the allocations. */
   async function startOnWorkers(job: string): Promise<void> {
     const group = `group "main" {\ncount = ${COUNT}\n${taskBlock(["/bin/sleep", "86400"])}\n}`;
+    await lab.shell("hypercore cluster pause --for 20m");
     for (const rule of [constraint("node.class", "=", "worker"), ""]) {
       await lab.jobs.runJob(job, [rule, FOLLOW, blocks, group].join("\n"));
       await lab.jobs.healthy(job, COUNT);
     }
     expect((await healthyOn(job)).filter((node) => CHEAPEST.includes(node))).toEqual([]);
+    await lab.shell("hypercore cluster resume");
   }
 
   step("finds the ranks as they were before the drain", async () => {
@@ -414,6 +416,12 @@ describe("a following job that may leave the workers", () => {
         expect(text).toMatch(/1 allocation is missing\. Allocation \w+ failed on host-2/);
         expect(text).toContain("Moves to better-ranked nodes are paused");
       }, PATIENTLY);
+      // One failed start could be the job's fault. The leader blames the client once a second job fails there too.
+      const onBoth = `${onlyOn(CHEAPEST.map((name) => lab.jobs.host(name)))}\nconstraint { distinct_hosts = true }`;
+      await lab.jobs.runJob(
+        "bystander",
+        `${onBoth}\ngroup "main" {\ncount = 2\n${taskBlock(["/bin/sleep", "86400"])}\n}`,
+      );
       await expectRanks(ranksByHost(1, 5, "any", "any", "any", "any"));
       await eventually(async () => expect(await healthyOn("unlucky")).toHaveLength(COUNT), PATIENTLY);
       const { actions, lastFailure } = await lab.jobs.ledger();

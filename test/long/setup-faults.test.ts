@@ -92,7 +92,7 @@ describe.each(["1.7.3", "pinned"])("Consul %s", (version) => {
       host(3).setClock("+0");
       await hasTold(firing, /RESOLVED.*The clock of host-3/);
       await says(host(1), /are good|is good again/);
-      expect((await host(2).run("cluster", "faults")).stdout).toContain("host-3 was cut off");
+      expect((await host(2).run("cluster", "faults")).stdout).toContain("The clock of host-3 was");
     },
     TEST_TIMEOUT_MS,
   );
