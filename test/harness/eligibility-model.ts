@@ -76,6 +76,9 @@ interface ModelJob {
   allocations: ModelAllocation[];
 }
 
+/** A side is unconfirmed if Nomad shows it, but the leader has no current evidence for it. */
+export type ModelSide = Side | `unconfirmed ${Side}` | "none";
+
 /** Models a cluster in which node `n` is the Consul node `node-n` with the Nomad client `client-n`. */
 export class EligibilityModel {
   readonly time = new VirtualTime(1_795_464_000_000);
@@ -85,8 +88,8 @@ export class EligibilityModel {
   readonly jobs = new Map<string, ModelJob>();
   /** Node `n` has the rank at index `n - 1` by the policy "near". The list is undefined while the view is stale. */
   ranks: Rank[] | undefined;
-  /** Each node's side: "n", "f" or "-". A capital letter is a side that Nomad shows, but the leader does not confirm. */
-  sides = "";
+  /** Node `n` has the side at index `n - 1`. */
+  sides: readonly ModelSide[] = [];
   /** The numbers of the nodes with a borrowed rank. Their entry in `ranks` must be 5. */
   borrowerNodes: number[] = [];
   /** The rank that Nomad still shows for each held node. */
@@ -245,7 +248,7 @@ export class EligibilityModel {
           ...(this.heldRanks.has(i + 1) && { held: { ranks: new Map([["near", this.heldRanks.get(i + 1)!]]) } }),
           borrowedPolicies,
           ranks: new Map([["near", rank]]),
-          sides: sidesOf(this.sides[i]?.toLowerCase()),
+          sides: sidesOf(this.sides[i]?.replace("unconfirmed ", "")),
           confirmedSides: sidesOf(this.target && this.sides[i]),
         };
       });
@@ -448,8 +451,8 @@ export class EligibilityModel {
   }
 }
 
-function sidesOf(letter: string | undefined): Map<string, Side> {
-  return new Map(SIDES.filter((side) => side[0] === letter).map((side) => ["near", side]));
+function sidesOf(name: string | undefined): Map<string, Side> {
+  return new Map(SIDES.filter((side) => side === name).map((side) => ["near", side]));
 }
 
 /** Lets a document pass through the real decoders. */

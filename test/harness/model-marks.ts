@@ -11,7 +11,7 @@ export class ModelMarks implements ConsulMarks {
   readonly added: (readonly string[])[] = [];
   #marks: Mark[] = [];
 
-  /** A mark goes with its service, so `isRegistered` says which services still exist. */
+  /** Consul deletes a mark together with its service, so `isRegistered` says which services still exist. */
   constructor(private readonly isRegistered: (serviceId: string) => boolean = () => true) {}
 
   get present(): Mark[] {

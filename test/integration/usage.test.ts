@@ -338,7 +338,7 @@ testUnless(missing("nft", "curl", "chromium") ?? (await whyNoNamespaces()))(
       await page.goto(`http://${address}/#traffic`);
       await page.getByRole("cell", { name: "server-28080" }).waitFor();
       const { total, missing: times } = await usage("--since", "this-month", "--by", "job");
-      // The nodes began to count after the month's start, which loses nothing.
+      // The nodes started after the month did. No job ran on them before that, so this gap leaves the bill complete.
       expect(times.map(({ reason }) => reason)).toContain("not-started");
       expect(/Missing:|is incomplete/.test(await page.locator(".bill").innerText())).toBe(total.incomplete);
     } finally {

@@ -26,7 +26,7 @@ export class CatalogMarks {
 
   constructor(private readonly world: World) {}
 
-  /** A check goes with its service. */
+  /** Consul deletes a check when its service is deregistered, so such checks are dropped here too. */
   get #present(): StoredCheck[] {
     const { nowMs } = this.world.timeline;
     return (this.#stored = this.#stored.filter(({ allocation, check }) =>

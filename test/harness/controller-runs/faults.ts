@@ -118,7 +118,7 @@ function apply(
         const begin = () => beginFault({ atMs: world.timeline.nowMs, ...trouble }, world, controllers);
         if (random() < 0.6) world.time.after(afterMs, begin);
       };
-      // The last trouble must be over by the end of the fault.
+      // Trouble outlasts the mark that starts it, and must be over when the fault ends, so the last minutes start none.
       world.time.after(forMs - 2 * MINUTE_MS, () => (world.marks.afterMark = undefined));
       return {};
     case "job left out of the selection":

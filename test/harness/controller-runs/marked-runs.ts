@@ -16,7 +16,7 @@ export function withMarks(scenario: Scenario): Scenario {
     seed: Math.floor(2 ** 32 * random()),
   });
   const { quietAtMs } = scenario;
-  // Most moves follow the last fault of the scenario by about five minutes.
+  // Most moves come about five minutes after the scenario's last fault, so these faults must last longer to meet them.
   const lastsForMs = quietAtMs + between(2 * MINUTE_MS, 12 * MINUTE_MS, random);
   const changeSelection = (kind: Fault["kind"]) =>
     draw(kind, between(JOBS_START_AT_MS + 1_000, lastsForMs, random), between(MINUTE_MS, 10 * MINUTE_MS, random));

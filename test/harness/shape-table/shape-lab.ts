@@ -17,6 +17,8 @@ import type { Shape } from "./shapes.js";
 export const PATIENTLY = { timeoutMs: 900_000, everyMs: 3_000 };
 const POLICY = "near-orders";
 const ZONES = ["a", "b", "b"];
+/** One digit for each node. */
+const RANKS_NEAR_A = "122";
 /** With this setting, a client that stalls under dozens of tasks does not lose them. */
 const NOMAD_CONFIG = { server: { heartbeat_grace: "2m" } };
 
@@ -68,7 +70,7 @@ export class ShapeLab extends InstallLab {
       if (hasPrimary) await this.#tagPrimary(name);
       if (hasUnplaceableGroup) await this.#strandTiedGroup(name);
     }
-    await this.expectRanks(POLICY, "122");
+    await this.expectRanks(POLICY, RANKS_NEAR_A);
   }
 
   /** Expects that `cluster explain` gives each job exactly its warnings and notes. */

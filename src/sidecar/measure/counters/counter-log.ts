@@ -13,7 +13,7 @@ interface Interval {
   rises: (CounterValue & { wasCause?: true })[];
 }
 
-/** The usual rate is that of this time before a fault. Less than the minimum tells no rate. */
+/** The usual rate is that of this time before a fault. With under 10 s of history, the usual rate is unknown. */
 const BASELINE_MS = 3_600_000;
 const MIN_BASELINE_MS = 10_000;
 /** The links tell a fault's start only by its first lost or late probe, which can come this much later. */

@@ -27,7 +27,8 @@ import { clusterPin } from "../../../harness/pins.js";
 const place = { node: "n1", datacenter: "dc1" };
 const statement = { ...place, epoch: 5, issuedAtMs: NOW_MS };
 const pin = (seed: number, more: Partial<Pin> = {}) => clusterPin("n1", seed, more);
-const n1 = (by: number, epoch = 12, sequence = 1) => verifiedBeacon({ node: "n1", epoch, sequence }, identity(by));
+const beaconWithKey = (key: number, { epoch = 12 } = {}) =>
+  verifiedBeacon({ node: "n1", epoch, sequence: 1 }, identity(key));
 
 describe("signRotation and verifyRotation", () => {
   const sealed = signRotation(statement, identity(1), identity(2));
@@ -230,7 +231,7 @@ describe("PinStore.applyRotations", () => {
     expect(store.applyRotations(pair).forks).toEqual([findRotationFork(keyHex(1), pair)]);
     const registry = new Registry(store);
     for (const by of [1, 2, 3]) {
-      expect(registry.admit(n1(by), "meta", 0)).toMatchObject({
+      expect(registry.admit(beaconWithKey(by), "meta", 0)).toMatchObject({
         ok: false,
         reason: "equivocation",
         detail: expect.stringContaining("rotated to two keys"),
@@ -249,7 +250,7 @@ describe("PinStore.applyRotations", () => {
   test("ends the trust in a stored record if a fork appears later", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
-    expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
+    expect(registry.admit(beaconWithKey(1), "meta", 0).ok).toBe(true);
     store.applyRotations([rotation(1, 2, 5), rotation(1, 3, 5)]);
     registry.sweep(1);
     expect(registry.trustOf("n1", 1)).toMatchObject({
@@ -297,10 +298,10 @@ describe("Registry: key rotation", () => {
   test("trusts the old key's record until the new key signs one, and then replaces it", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithKey(1), "meta", 0);
     store.applyRotations([rotation(1, 2, 13)]);
     expect(registry.trustOf("n1", 1).trust).toBe("pinned");
-    expect(registry.admit(n1(2, 13), "meta", 1)).toMatchObject({ ok: true });
+    expect(registry.admit(beaconWithKey(2, { epoch: 13 }), "meta", 1)).toMatchObject({ ok: true });
     expect([...registry.entries()].map(({ verified }) => verified.key.hex)).toEqual([keyHex(2)]);
     expect(registry.trustOf("n1", 1).trust).toBe("pinned");
   });
@@ -323,9 +324,12 @@ describe("Registry: key rotation", () => {
   test("rejects new records by the old key, and lets its stored record expire", () => {
     const store = new PinStore([pin(1)]);
     const registry = new Registry(store);
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithKey(1), "meta", 0);
     store.applyRotations([rotation(1, 2, 13)]);
-    expect(registry.admit(n1(1, 99), "event", 1)).toMatchObject({ ok: false, reason: "superseded-key" });
+    expect(registry.admit(beaconWithKey(1, { epoch: 99 }), "event", 1)).toMatchObject({
+      ok: false,
+      reason: "superseded-key",
+    });
     expect(registry.byNode("n1")?.verified.record.epoch).toBe(12);
     registry.sweep(beacon().validityMs - 1);
     expect(registry.trustOf("n1", beacon().validityMs - 1).trust).toBe("pinned");

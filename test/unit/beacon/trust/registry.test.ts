@@ -20,7 +20,9 @@ const pinOf = (by: { publicKey: Uint8Array }, origin: Pin["origin"] = "cluster")
   publicKey: hex(by.publicKey),
   origin,
 });
-const n1 = (sequence: number, by = a, more = {}) => verifiedBeacon({ node: "n1", sequence, ...more }, by);
+/** Returns a beacon of the node n1, signed with the key `by`. */
+const beaconWithSequence = (sequence: number, by = a, more = {}) =>
+  verifiedBeacon({ node: "n1", sequence, ...more }, by);
 
 describe("Registry: events for nodes that are not in the catalog", () => {
   test("rejects them without storing an entry or a pin", () => {
@@ -34,19 +36,19 @@ describe("Registry: events for nodes that are not in the catalog", () => {
       });
     }
     expect([[...registry.entries()].length, pins.all()]).toEqual([0, []]);
-    expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
+    expect(registry.admit(beaconWithSequence(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
   });
 
   test("accepts them for a pinned node, because the catalog may be unreadable", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
-    expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
+    expect(registry.admit(beaconWithSequence(1), "event", 0)).toMatchObject({ ok: true, change: "new" });
   });
 });
 
 describe("Registry: advice on a key that is not the pinned one", () => {
   test("offers to pin the key of the service, but never that of an event", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
-    const other = n1(1, b);
+    const other = beaconWithSequence(1, b);
     const advice = `trust pin n1 ${hex(b.publicKey)}`;
     expect(registry.admit(other, "event", 0)).toMatchObject({
       reason: "pin-conflict",
@@ -58,7 +60,7 @@ describe("Registry: advice on a key that is not the pinned one", () => {
   test("does not offer the key of an event that was accepted before the pin was replaced", () => {
     const pins = new PinStore([pinOf(a)]);
     const registry = new Registry(pins);
-    registry.admit(n1(1), "event", 0);
+    registry.admit(beaconWithSequence(1), "event", 0);
     pins.replace([pinOf(b)]);
     expect(registry.trustOf("n1", 0)).toEqual({ trust: "pin-conflict", detail: expect.stringContaining("is ignored") });
   });
@@ -67,35 +69,35 @@ describe("Registry: advice on a key that is not the pinned one", () => {
 describe("Registry: order of records", () => {
   test("accepts a newer record, rejects an older one, and ignores a duplicate", () => {
     const registry = new Registry(firstUsePins());
-    expect(registry.admit(n1(5), "meta", 0)).toMatchObject({ ok: true, change: "new" });
-    expect(registry.admit(n1(6), "event", 1)).toMatchObject({ ok: true, change: "newer" });
-    expect(registry.admit(n1(6), "meta", 2)).toMatchObject({ ok: true, change: "duplicate" });
-    expect(registry.admit(n1(5), "meta", 3)).toMatchObject({ ok: false, reason: "superseded" });
+    expect(registry.admit(beaconWithSequence(5), "meta", 0)).toMatchObject({ ok: true, change: "new" });
+    expect(registry.admit(beaconWithSequence(6), "event", 1)).toMatchObject({ ok: true, change: "newer" });
+    expect(registry.admit(beaconWithSequence(6), "meta", 2)).toMatchObject({ ok: true, change: "duplicate" });
+    expect(registry.admit(beaconWithSequence(5), "meta", 3)).toMatchObject({ ok: false, reason: "superseded" });
     expect(registry.byNode("n1")?.verified.record.sequence).toBe(6);
   });
 
   test("prefers a higher epoch over any sequence and time of issue", () => {
     const registry = new Registry(firstUsePins());
-    registry.admit(n1(900), "meta", 0);
-    const restarted = n1(1, a, { epoch: 13, issuedAtMs: NOW_MS - 60_000 });
+    registry.admit(beaconWithSequence(900), "meta", 0);
+    const restarted = beaconWithSequence(1, a, { epoch: 13, issuedAtMs: NOW_MS - 60_000 });
     expect(registry.admit(restarted, "meta", 1)).toMatchObject({ ok: true, change: "newer" });
-    expect(registry.admit(n1(901), "meta", 2)).toMatchObject({ reason: "superseded" });
+    expect(registry.admit(beaconWithSequence(901), "meta", 2)).toMatchObject({ reason: "superseded" });
   });
 
   test("keeps the first of two records with one sequence, and distrusts the node until its next epoch", () => {
     const registry = new Registry(firstUsePins());
-    const first = n1(5, a, { queueDepth: 1 });
-    const second = n1(5, a, { queueDepth: 9 });
+    const first = beaconWithSequence(5, a, { queueDepth: 1 });
+    const second = beaconWithSequence(5, a, { queueDepth: 9 });
     registry.admit(first, "meta", 0);
     expect(registry.admit(second, "event", 1)).toMatchObject({ ok: false, reason: "equivocation" });
     const entry = registry.byNode("n1");
     expect(entry?.verified).toBe(first);
     expect(entry?.evidence).toBe(second);
     expect(registry.trustOf("n1", 1).trust).toBe("equivocation");
-    registry.admit(n1(6), "meta", 2);
+    registry.admit(beaconWithSequence(6), "meta", 2);
     expect([registry.trustOf("n1", 2).trust, registry.byNode("n1")?.evidence]).toEqual(["equivocation", second]);
     expect(trustedNodes(registry, 3)).toEqual([]);
-    registry.admit(n1(1, a, { epoch: 13 }), "meta", 4);
+    registry.admit(beaconWithSequence(1, a, { epoch: 13 }), "meta", 4);
     expect(registry.trustOf("n1", 4).trust).not.toBe("equivocation");
   });
 });
@@ -103,8 +105,8 @@ describe("Registry: order of records", () => {
 describe("Registry: shared keys", () => {
   test("keeps a separate record for each of two nodes with the same key", () => {
     const registry = new Registry(firstUsePins());
-    registry.admit(n1(5), "meta", 0);
-    registry.admit(n1(3, a, { node: "n2" }), "meta", 1);
+    registry.admit(beaconWithSequence(5), "meta", 0);
+    registry.admit(beaconWithSequence(3, a, { node: "n2" }), "meta", 1);
     expect(["n1", "n2"].map((node) => registry.byNode(node)?.verified.record)).toMatchObject([
       { node: "n1", sequence: 5 },
       { node: "n2", sequence: 3 },
@@ -120,39 +122,39 @@ describe("Registry: pins", () => {
   test("pins the first key on first use, and rejects another key afterwards", () => {
     const learned: Pin[][] = [];
     const registry = new Registry(firstUsePins([], (pins) => learned.push([...pins])));
-    registry.admit(n1(5), "meta", 0);
+    registry.admit(beaconWithSequence(5), "meta", 0);
     expect(registry.trustOf("n1", 2).trust).toBe("first-use");
     expect(learned).toEqual([[pinOf(a, "first-use")]]);
-    expect(registry.admit(n1(99, b), "meta", 1)).toMatchObject({ ok: false, reason: "pin-conflict" });
+    expect(registry.admit(beaconWithSequence(99, b), "meta", 1)).toMatchObject({ ok: false, reason: "pin-conflict" });
     expect(registry.byNode("n1")?.verified.key.hex).toBe(hex(a.publicKey));
   });
 
   test("shows a first-use key as first-use until the reader restarts, and then as pinned", () => {
     const pins = firstUsePins();
-    pins.pinOnFirstUse(n1(1));
+    pins.pinOnFirstUse(beaconWithSequence(1));
     for (const [of, trust] of [
       [pins, "first-use"],
       [new PinStore(pins.all()), "pinned"],
     ] as const) {
       const registry = new Registry(of);
-      registry.admit(n1(1), "meta", 0);
+      registry.admit(beaconWithSequence(1), "meta", 0);
       expect(registry.trustOf("n1", 2).trust).toBe(trust);
     }
   });
 
   test("trusts only the pinned key if a pin already exists", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
-    expect(registry.admit(n1(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
-    registry.admit(n1(1), "meta", 1);
+    expect(registry.admit(beaconWithSequence(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
+    registry.admit(beaconWithSequence(1), "meta", 1);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
   test("shows a first-use key as pinned once the pin in KV confirms it", () => {
     const pins = firstUsePins();
     const registry = new Registry(pins);
-    registry.admit(n1(1), "event", 0);
+    registry.admit(beaconWithSequence(1), "event", 0);
     pins.addMissingPins([pinOf(a)]);
-    registry.admit(n1(2), "event", 1);
+    registry.admit(beaconWithSequence(2), "event", 1);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
@@ -160,11 +162,11 @@ describe("Registry: pins", () => {
     const pins = new PinStore([pinOf(a)]);
     const registry = new Registry(pins);
     pins.addMissingPins([pinOf(b)]);
-    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: true });
+    expect(registry.admit(beaconWithSequence(1), "meta", 0)).toMatchObject({ ok: true });
     expect(registry.trustOf("n1", 2).trust).toBe("pin-conflict");
-    expect(registry.admit(n1(1, b), "meta", 1)).toMatchObject({ reason: "pin-conflict" });
+    expect(registry.admit(beaconWithSequence(1, b), "meta", 1)).toMatchObject({ reason: "pin-conflict" });
     pins.addMissingPins([pinOf(a)]);
-    registry.admit(n1(2), "meta", 2);
+    registry.admit(beaconWithSequence(2), "meta", 2);
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
   });
 
@@ -175,7 +177,7 @@ describe("Registry: pins", () => {
     const pins = new PinStore([{ node: "elder", datacenter: "dc1", publicKey: twin, origin: "cluster" }, pinOf(a)]);
     pins.claimId("elder", twin);
     const registry = new Registry(pins);
-    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: false, reason: "id-collision" });
+    expect(registry.admit(beaconWithSequence(1), "meta", 0)).toMatchObject({ ok: false, reason: "id-collision" });
     expect(registry.byNode("n1")).toBeUndefined();
   });
 });
@@ -191,7 +193,7 @@ describe("Registry: untrusted input", () => {
     const registry = new Registry(
       new PinStore([{ node: "made-up", datacenter: "dc1", publicKey: twin, origin: "cluster" }, pinOf(a)]),
     );
-    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: true });
+    expect(registry.admit(beaconWithSequence(1), "meta", 0)).toMatchObject({ ok: true });
   });
 
   test("trusts no new key from any source until the pins were read and the node has one", () => {
@@ -201,21 +203,21 @@ describe("Registry: untrusted input", () => {
     registry.sidecars = alive;
     const refused = () => {
       for (const carrier of ["event", "meta", "kv"] as const)
-        expect(registry.admit(n1(1, b), carrier, 0)).toMatchObject({ ok: false, reason: "unpinned" });
+        expect(registry.admit(beaconWithSequence(1, b), carrier, 0)).toMatchObject({ ok: false, reason: "unpinned" });
     };
     refused();
     pins.reconcileAll("dc1", [{ ...pinOf(a), node: "n2" }]);
     refused();
     pins.reconcileAll("dc1", [{ ...pinOf(a), node: "n2" }, pinOf(a)]);
-    expect(registry.admit(n1(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
-    expect(registry.admit(n1(1), "event", 0)).toMatchObject({ ok: true });
+    expect(registry.admit(beaconWithSequence(1, b), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
+    expect(registry.admit(beaconWithSequence(1), "event", 0)).toMatchObject({ ok: true });
     expect(registry.trustOf("n1", 2).trust).toBe("pinned");
     expect(learned.flat().map(({ publicKey }) => publicKey)).not.toContain(hex(b.publicKey));
   });
 
   test("trusts the reader's own key before any pin was read", () => {
     const registry = new Registry(new PinStore([]));
-    expect(registry.admit(n1(1), "self", 0)).toMatchObject({ ok: true });
+    expect(registry.admit(beaconWithSequence(1), "self", 0)).toMatchObject({ ok: true });
     registry.sweep(1);
     expect(registry.trustOf("n1", 1)).toEqual({ trust: "first-use" });
   });
@@ -224,13 +226,13 @@ describe("Registry: untrusted input", () => {
     for (const holds of [true, false]) {
       const registry = new Registry(new PinStore([pinOf(a)]));
       registry.sidecars = alive;
-      if (holds) registry.recordCatalogResult("n1", registry.admit(n1(1), "meta", 0));
-      registry.recordCatalogResult("n1", registry.admit(n1(1, b), "meta", 1));
+      if (holds) registry.recordCatalogResult("n1", registry.admit(beaconWithSequence(1), "meta", 0));
+      registry.recordCatalogResult("n1", registry.admit(beaconWithSequence(1, b), "meta", 1));
       expect(registry.trustOf("n1", 1)).toEqual({
         trust: "pin-conflict",
         detail: expect.stringContaining(hex(b.publicKey)),
       });
-      registry.recordCatalogResult("n1", registry.admit(n1(2), "meta", 2));
+      registry.recordCatalogResult("n1", registry.admit(beaconWithSequence(2), "meta", 2));
       expect(registry.trustOf("n1", 2)).toEqual({ trust: "pinned" });
       registry.sidecars = new Map([["n2", undefined]]);
       expect(registry.trustOf("n1", 3)).toEqual({ trust: "no-sidecar" });
@@ -241,15 +243,15 @@ describe("Registry: untrusted input", () => {
   test("keeps trusting a node after an event with another key, which anybody with the gossip key can send", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.sidecars = alive;
-    registry.admit(n1(1), "meta", 0);
-    registry.admit(n1(1, b), "event", 1);
+    registry.admit(beaconWithSequence(1), "meta", 0);
+    registry.admit(beaconWithSequence(1, b), "event", 1);
     expect(registry.trustOf("n1", 1)).toEqual({ trust: "pinned" });
   });
 
   test("mentions a rejected newer record in the detail while the stored one is still valid", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
     registry.sidecars = alive;
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     registry.recordCatalogResult("n1", reject("expired", "600000 ms old; valid for 300000"));
     expect(registry.trustOf("n1", 1)).toEqual({
       trust: "pinned",
@@ -270,7 +272,7 @@ describe("Registry: untrusted input", () => {
 describe("Registry: expiry", () => {
   test("expires a record exactly after its validity on the monotonic clock", () => {
     const registry = new Registry(firstUsePins());
-    registry.admit(n1(1), "meta", 1_000);
+    registry.admit(beaconWithSequence(1), "meta", 1_000);
     registry.sidecars = new Map([["n1", undefined]]);
     expect(registry.sweep(301_000)).toEqual({ expired: [], forgotten: [] });
     expect(trustedNodes(registry, 301_000)).toHaveLength(1);
@@ -296,7 +298,7 @@ describe("Registry: expiry", () => {
 
   test("removes an expired node that has left Consul's catalog", () => {
     const registry = new Registry(firstUsePins());
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     registry.sidecars = new Map();
     expect(registry.sweep(300_001)).toEqual({ expired: ["n1"], forgotten: ["n1"] });
     expect([...registry.entries()].length).toBe(0);
@@ -305,10 +307,10 @@ describe("Registry: expiry", () => {
 
   test("trusts an expired node again when it publishes a new record", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     registry.sidecars = new Map([["n1", undefined]]);
     registry.sweep(400_000);
-    registry.admit(n1(2), "meta", 400_001);
+    registry.admit(beaconWithSequence(2), "meta", 400_001);
     expect(registry.trustOf("n1", 400_001).trust).toBe("pinned");
   });
 });
@@ -321,13 +323,13 @@ describe("Registry.admit: ID collision", () => {
     const twin = hex(a.publicKey).slice(0, 16) + hex(b.publicKey).slice(16);
     const first = { ...verifiedBeacon({ node: "n2" }, b), key: { bytes: Buffer.from(twin, "hex"), hex: twin } };
     registry.admit(first, "meta", 0);
-    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ ok: false, reason: "id-collision" });
+    expect(registry.admit(beaconWithSequence(1), "meta", 0)).toMatchObject({ ok: false, reason: "id-collision" });
     expect(found).toMatchObject([
       {
         kind: "id-collision",
         node: "n1",
         pinnedKey: twin,
-        records: [{ sealed: first.sealed }, { sealed: n1(1).sealed }],
+        records: [{ sealed: first.sealed }, { sealed: beaconWithSequence(1).sealed }],
       },
     ]);
   });
@@ -337,7 +339,7 @@ describe("Registry.reportEquivocation", () => {
   test("reports two states of an earlier epoch, but still trusts the restarted node", () => {
     const found: Contradiction[] = [];
     const registry = new Registry(new PinStore([pinOf(a)]), (one) => found.push(one));
-    registry.admit(n1(1, a, { epoch: 13 }), "meta", 0);
+    registry.admit(beaconWithSequence(1, a, { epoch: 13 }), "meta", 0);
     registry.reportEquivocation(verifiedState({ node: "n1" }), verifiedState({ node: "n1", address: "192.0.2.99" }));
     expect(found).toMatchObject([{ kind: "equivocation", node: "n1" }]);
     expect(registry.trustOf("n1", 0)).toEqual({ trust: "pinned" });
@@ -349,7 +351,7 @@ describe("Registry.dropRemoteEntries", () => {
     const registry = new Registry(firstUsePins());
     registry.admit(verifiedBeacon({ node: "own" }, b), "self", 0);
     registry.admit(verifiedBeacon({ node: "other" }, identity(3)), "meta", 0);
-    for (const queueDepth of [1, 2]) registry.admit(n1(5, a, { queueDepth }), "meta", 0);
+    for (const queueDepth of [1, 2]) registry.admit(beaconWithSequence(5, a, { queueDepth }), "meta", 0);
     registry.dropRemoteEntries();
     expect([...registry.entries()].map(({ verified }) => verified.record.node)).toEqual(["own", "n1"]);
     expect(registry.trustOf("n1", 0).trust).toBe("equivocation");
@@ -360,7 +362,7 @@ describe("Registry.nodes", () => {
   test("lists the own node once, also before the catalog was read", () => {
     const registry = new Registry(firstUsePins());
     expect(registry.nodes()).toEqual([]);
-    registry.admit(n1(1), "self", 0);
+    registry.admit(beaconWithSequence(1), "self", 0);
     expect(registry.nodes()).toEqual(["n1"]);
     registry.sidecars = new Map(["n2", "n1"].map((node) => [node, undefined]));
     expect(registry.nodes()).toEqual(["n2", "n1"]);
@@ -380,7 +382,7 @@ describe("Registry.trustOf", () => {
   test("names both keys if the own node is pinned to another key", () => {
     const pins = new PinStore([pinOf(a)]);
     const registry = new Registry(pins);
-    registry.admit(n1(1), "self", 0);
+    registry.admit(beaconWithSequence(1), "self", 0);
     pins.replace([pinOf(b)]);
     expect(registry.trustOf("n1", 0)).toEqual({
       trust: "pin-conflict",
@@ -390,7 +392,7 @@ describe("Registry.trustOf", () => {
 
   test("still trusts a node whose state is rejected or signed by another key, and says so", () => {
     const registry = new Registry(new PinStore([pinOf(a)]));
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     expect(registry.trustOf("n1", 0, { ok: true, verified: verifiedState({ node: "n1" }, b) })).toEqual({
       trust: "pinned",
       detail: "its state in KV is signed by another key",

@@ -21,7 +21,8 @@ const a = identity(1);
 const b = identity(2);
 const operator = identity(200);
 const hex = (key: Uint8Array) => Buffer.from(key).toString("hex");
-const n1 = (sequence: number, by = a) => verifiedBeacon({ node: "n1", sequence }, by);
+/** Returns a beacon of the node n1, signed with the key `by`. */
+const beaconWithSequence = (sequence: number, by = a) => verifiedBeacon({ node: "n1", sequence }, by);
 
 function reader(mode: TrustMode, pins: readonly Pin[] = []) {
   const clock = { wallMs: NOW_MS };
@@ -56,14 +57,14 @@ describe("TrustPolicy: allow-list mode", () => {
     pinStore.applyRotations([rotation(1, 2, 13)]);
     expect(registry.admit(verifiedBeacon({ node: "n1", epoch: 13 }, b), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["pinned", undefined]);
-    expect(registry.admit(n1(99), "event", 0)).toMatchObject({ reason: "superseded-key" });
+    expect(registry.admit(beaconWithSequence(99), "event", 0)).toMatchObject({ reason: "superseded-key" });
     allow(2, { n1: identity(3) }); // A newer list overrides the rotation.
     expect(trust()[0]).toBe("pin-conflict");
   });
 
   test("trusts no node without a valid list, even a pinned one", () => {
     const { registry, lists, trust } = reader("allow-list", [clusterPin("n1", 1)]);
-    expect(registry.admit(n1(1), "meta", 0).ok).toBe(true);
+    expect(registry.admit(beaconWithSequence(1), "meta", 0).ok).toBe(true);
     expect(trust()).toEqual(["unlisted", "no valid allow-list was read"]);
     lists.offer(Buffer.from("{}"), "dc1");
     expect(trust()).toEqual(["unlisted", expect.stringMatching(/^no valid allow-list was read: .+: .+/)]);
@@ -72,7 +73,7 @@ describe("TrustPolicy: allow-list mode", () => {
 
   test("trusts a node as soon as it is listed, and stops when it is removed", () => {
     const { registry, allow, trust } = reader("allow-list");
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     allow(1, { n2: b });
     expect(trust()).toEqual(["unlisted", "n1 is not on the allow-list, serial 1"]);
     allow(2, { n1: a, n2: b });
@@ -85,12 +86,12 @@ describe("TrustPolicy: allow-list mode", () => {
   test("rejects another key for a listed node until the list names that key", () => {
     const { registry, allow, trust } = reader("allow-list");
     allow(1, { n1: a });
-    registry.admit(n1(1), "meta", 0);
-    expect(registry.admit(n1(9, b), "meta", 0)).toMatchObject({ ok: false, reason: "pin-conflict" });
+    registry.admit(beaconWithSequence(1), "meta", 0);
+    expect(registry.admit(beaconWithSequence(9, b), "meta", 0)).toMatchObject({ ok: false, reason: "pin-conflict" });
     expect(trust()[0]).toBe("pinned");
     allow(2, { n1: b });
     expect(trust()[0]).toBe("pin-conflict");
-    expect(registry.admit(n1(10, b), "meta", 0).ok).toBe(true);
+    expect(registry.admit(beaconWithSequence(10, b), "meta", 0).ok).toBe(true);
     expect(trust()[0]).toBe("pinned");
     expect([...registry.entries()].length).toBe(1);
   });
@@ -99,14 +100,14 @@ describe("TrustPolicy: allow-list mode", () => {
     const { registry, allow, pinStore, trust } = reader("allow-list", [clusterPin("n1", 1)]);
     allow(1, { n1: a });
     pinStore.reconcileAll("dc1", [clusterPin("n1", 2)]);
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     expect(trust()[0]).toBe("pinned");
   });
 
   test("trusts no node after the list has expired", () => {
     const { registry, allow, clock, trust } = reader("allow-list");
     allow(1, { n1: a }, { expiresAtMs: NOW_MS + 1_000 });
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     clock.wallMs += 999;
     registry.sweep(1);
     expect(trust()[0]).toBe("pinned");
@@ -118,7 +119,7 @@ describe("TrustPolicy: allow-list mode", () => {
   test("pins no key on first use", () => {
     const { registry, pinStore, allow } = reader("allow-list");
     allow(1, { n1: a });
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     expect(pinStore.all()).toEqual([]);
   });
 });
@@ -126,7 +127,7 @@ describe("TrustPolicy: allow-list mode", () => {
 describe("TrustPolicy: open mode", () => {
   test("shows any validly signed record as unverified, and trusts none", () => {
     const { registry, pinStore, trust } = reader("open", [clusterPin("n1", 2)]);
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     expect(trust()).toEqual(["unverified", expect.stringMatching(/^open mode: /)]);
     expect(trustedNodes(registry, 0)).toEqual([]);
     expect([...registry.entries()].length).toBe(1);
@@ -146,7 +147,7 @@ describe("TrustPolicy: open mode", () => {
 
   test("expires a record after its validity", () => {
     const { registry, trust } = reader("open");
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     registry.sidecars = new Map([["n1", undefined]]);
     expect(trust(300_001)[0]).toBe("expired");
   });
@@ -155,9 +156,9 @@ describe("TrustPolicy: open mode", () => {
 describe("TrustPolicy: first-use mode", () => {
   test("uses the allow-list for listed nodes and the pins for all others", () => {
     const { registry, allow, trust } = reader("first-use", [clusterPin("n1", 2), clusterPin("n2", 2)]);
-    expect(registry.admit(n1(1), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
+    expect(registry.admit(beaconWithSequence(1), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
     allow(1, { n1: a });
-    expect(registry.admit(n1(2), "meta", 0).ok).toBe(true);
+    expect(registry.admit(beaconWithSequence(2), "meta", 0).ok).toBe(true);
     expect(trust()[0]).toBe("pinned");
     expect(registry.admit(verifiedBeacon({ node: "n2" }, a), "meta", 0)).toMatchObject({ reason: "pin-conflict" });
   });
@@ -165,12 +166,12 @@ describe("TrustPolicy: first-use mode", () => {
   test("shows a conflict while a pin is deleted from KV, and trusts the node again when it is restored", () => {
     const { registry, pinStore, trust } = reader("first-use");
     pinStore.reconcileAll("dc1", [clusterPin("n1", 1), clusterPin("n2", 2)]);
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     pinStore.reconcileAll("dc1", [clusterPin("n2", 2)]);
     registry.sweep(1);
     expect(trust()).toEqual(["pin-conflict", "its pin is gone from KV"]);
     // Deleting the pin does not bring back trust on first use.
-    expect(registry.admit(n1(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
+    expect(registry.admit(beaconWithSequence(9, b), "meta", 2)).toMatchObject({ reason: "pin-conflict" });
     pinStore.reconcileAll("dc1", [clusterPin("n1", 1), clusterPin("n2", 2)]);
     registry.sweep(3);
     expect(trust()).toEqual(["pinned", undefined]);
@@ -178,7 +179,7 @@ describe("TrustPolicy: first-use mode", () => {
 
   test("sees no conflict if a first-use pin is missing from KV", () => {
     const { registry, pinStore, trust } = reader("first-use");
-    registry.admit(n1(1), "meta", 0);
+    registry.admit(beaconWithSequence(1), "meta", 0);
     pinStore.reconcileAll("dc1", []);
     registry.sweep(1);
     expect(trust()[0]).toBe("first-use");
@@ -192,10 +193,10 @@ describe("TrustPolicy: first-use mode", () => {
 
   test("accepts another key after the operator removed the pin", () => {
     const { registry, pinStore, trust } = reader("first-use", [clusterPin("n1", 1)]);
-    registry.admit(n1(1), "meta", 0);
-    expect(registry.admit(n1(9, b), "meta", 1).ok).toBe(false);
+    registry.admit(beaconWithSequence(1), "meta", 0);
+    expect(registry.admit(beaconWithSequence(9, b), "meta", 1).ok).toBe(false);
     pinStore.replace([]);
-    expect(registry.admit(n1(10, b), "meta", 2).ok).toBe(true);
+    expect(registry.admit(beaconWithSequence(10, b), "meta", 2).ok).toBe(true);
     expect(trust()[0]).toBe("first-use");
     expect(registry.byNode("n1")?.verified.key.hex).toBe(hex(b.publicKey));
     expect([...registry.entries()].length).toBe(1);

@@ -8,8 +8,10 @@ import { STUCK_SYSTEM_JOB, stuckServiceOn } from "../../../harness/stuck-jobs.js
 const COST = "cost-optimized";
 const SETTLE_MS = 90_000;
 const REFUSED = new NomadError("permission", "jobs", "Permission denied");
+/** The ranks of pricedCluster() without a hold, one digit for each client. */
+const BY_PRICE = "11333";
+const UNWRITTEN = "-";
 
-/** Its ranks are 11333 without a hold. */
 function pricedCluster() {
   const cluster = new RankedCluster([0.01, 0.01, 0.09, 0.09, 0.09].map((usdPerGb) => ({ usdPerGb })));
   const ranksAfterMs = async (ms = SETTLE_MS) => {
@@ -26,7 +28,7 @@ describe("UpdateGuard: ranks", () => {
     const { cluster, ranksAfterMs } = pricedCluster();
     cluster.stuckJobs = [STUCK_SYSTEM_JOB];
     const keeper = cluster.lead(COST);
-    expect([await ranksAfterMs(2 * 3_600_000), cluster.writes]).toEqual(["-----", 0]);
+    expect([await ranksAfterMs(2 * 3_600_000), cluster.writes]).toEqual([UNWRITTEN.repeat(5), 0]);
     expect(statusOf(keeper)).toMatchObject({
       isHeld: true,
       problem:
@@ -34,20 +36,20 @@ describe("UpdateGuard: ranks", () => {
         "job logs. To release node-1, node-2, node-3, node-4 and node-5, run `nomad job revert -namespace ops logs 4`.",
     });
     cluster.stuckJobs = [];
-    expect(await ranksAfterMs(20_000)).toBe("11333");
+    expect(await ranksAfterMs(20_000)).toBe(BY_PRICE);
     expect(statusOf(keeper)?.problem).toBeUndefined();
   });
 
   test("writes no fault, loan or removal either, also under a new leader", async () => {
     const { cluster, ranksAfterMs } = pricedCluster();
     cluster.lead(COST);
-    expect(await ranksAfterMs()).toBe("11333");
+    expect(await ranksAfterMs()).toBe(BY_PRICE);
     cluster.stuckJobs = [STUCK_SYSTEM_JOB];
     cluster.change(3, { isLossy: true });
     cluster.join({ usdPerGb: 0.01 });
     for (const policies of [[COST], []]) {
       cluster.lead(...policies);
-      expect([await ranksAfterMs(), cluster.writes]).toEqual(["11333-", 5]);
+      expect([await ranksAfterMs(), cluster.writes]).toEqual([BY_PRICE + UNWRITTEN, 5]);
     }
   });
 
@@ -55,7 +57,7 @@ describe("UpdateGuard: ranks", () => {
     const { cluster, ranksAfterMs } = pricedCluster();
     cluster.stuckJobs = [stuckServiceOn("node-2", "node-5")];
     const keeper = cluster.lead(COST);
-    expect(await ranksAfterMs()).toBe("1-33-");
+    expect(await ranksAfterMs()).toBe([1, UNWRITTEN, 3, 3, UNWRITTEN].join(""));
     expect(statusOf(keeper)?.problem).toBeUndefined();
     expect(statusOf(keeper)).toMatchObject({
       pendingClients: 0,
@@ -72,7 +74,7 @@ describe("UpdateGuard: ranks", () => {
     await ranksAfterMs();
     cluster.stuckJobs = [stuckServiceOn("node-1", "node-4")];
     cluster.change(3, { isLossy: true });
-    expect(await ranksAfterMs()).toBe("11333");
+    expect(await ranksAfterMs()).toBe(BY_PRICE);
     const ranks = keeper.current()?.map((client) => [client.ranks.get(COST), client.held?.ranks.get(COST)]);
     expect([ranks?.[0], ranks?.[3]]).toEqual([
       [1, undefined],
@@ -88,7 +90,7 @@ describe("UpdateGuard: ranks", () => {
     cluster.change(3, { isLossy: true });
     const keeper = cluster.lead(COST);
     for (const ms of [SETTLE_MS, 20_000, 20_000]) {
-      expect(await ranksAfterMs(ms)).toBe("11333");
+      expect(await ranksAfterMs(ms)).toBe(BY_PRICE);
       expect(statusOf(keeper)?.problem).toContain("Cannot check the jobs of all namespaces");
     }
   });

@@ -1,4 +1,7 @@
-/** Says whether the cluster is calm enough to rebalance a group. No uneven group is worth a risk. It does no I/O. */
+/**
+ * Says whether the cluster is calm enough to rebalance a group. Rebalancing is optional, so it waits while anything that
+ * touches the group is unsettled. It does no I/O.
+ */
 import { groupBy } from "../../../../base/group-by.js";
 import { classOf, type StayReason } from "../../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../../ranks/rank.js";

@@ -8,7 +8,7 @@ import {
   sideSpread,
 } from "../../../../../src/features/steering/ranks/blocks.js";
 import { type Rank, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
-import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { EligibilityModel, type ModelSide } from "../../../../harness/eligibility-model.js";
 
 const ZONE = "${meta.zone}";
 const CLIENT = "${node.unique.id}";
@@ -23,25 +23,27 @@ const WITH_SPREAD = {
   Spreads: [sideSpread("near"), guardSpread("near", { spread: true })],
 };
 
+const THREE_ZONES = ["a", "a", "b", "b", "c", "c"];
+
 interface Setting {
   onNodes: number[];
-  /** Each node's zone, or "-" for none. */
-  zones?: string;
+  /** Each node's zone, or null if it has none. */
+  zones?: (string | null)[];
   group?: object;
   fields?: object;
   /** Without ranks, the leader has no policy. */
   ranks?: Rank[];
-  sides?: string;
+  sides?: ModelSide[];
   followsRanks?: boolean;
   rebalance?: string;
   /** Nomad's choice for each replacement. By default, it takes the emptiest target of the last plan. */
   landsOn?: number;
 }
 
-function cluster({ onNodes, zones = "aabbcc", group = BY_ZONE, ranks, sides = "", landsOn, ...options }: Setting) {
+function cluster({ onNodes, zones = THREE_ZONES, group = BY_ZONE, ranks, sides = [], landsOn, ...options }: Setting) {
   const model = Object.assign(new EligibilityModel(zones.length), { ranks, sides });
-  zones.split("").forEach((zone, i) => {
-    model.client(i + 1).properties = new Map([[CLIENT, `${i}`], ...(zone === "-" ? [] : [[ZONE, zone] as const])]);
+  zones.forEach((zone, i) => {
+    model.client(i + 1).properties = new Map([[CLIENT, `${i}`], ...(zone === null ? [] : [[ZONE, zone] as const])]);
   });
   const rebalance = options.followsRanks ? {} : { rebalance: "true" };
   const job = model.addJobOnNodes("api", onNodes, { hasMeta: false, group, ...rebalance, ...options });
@@ -52,28 +54,28 @@ function cluster({ onNodes, zones = "aabbcc", group = BY_ZONE, ranks, sides = ""
     job.replacesOnNode = landsOn ?? Number(emptiest?.slice(7));
   };
   model.startFollowingLeader();
-  /** Advances the time, and makes all replacements healthy. Returns the allocations' nodes, such as "113". */
+  /** Advances the time, and makes all replacements healthy. Returns the number of each allocation's node, sorted. */
   const nodesAfterMinutes = async (minutes: number) => {
     for (let step = 0; step < minutes * 2; step++) {
       await model.passSeconds(30);
       for (const allocation of live()) allocation.isHealthy = true;
     }
     return live()
-      .map(({ clientId }) => clientId.at(-1) ?? "")
-      .sort()
-      .join("");
+      .map(({ clientId }) => Number(clientId.replace("client-", "")))
+      .sort((a, b) => a - b);
   };
   const reason = async () => (await model.ledger()).following?.stays[0]?.reason;
   return { model, job, live, nodesAfterMinutes, reason };
 }
 
 const UNEVEN = { onNodes: [1, 1, 2, 3, 4, 4] };
+const ONE_ON_EACH = [1, 2, 3, 4, 5, 6];
 
 describe("rebalancing", () => {
   test("spreads a job without a policy over a zone that has returned, after five minutes", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
-    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual(["112344", ["waiting-to-rebalance"]]);
-    expect([await nodesAfterMinutes(4), await model.stayCodes(), model.errors]).toEqual(["123456", [], []]);
+    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["waiting-to-rebalance"]]);
+    expect([await nodesAfterMinutes(4), await model.stayCodes(), model.errors]).toEqual([ONE_ON_EACH, [], []]);
     expect((await model.ledger()).actions[0]?.reason).toContain("not spread out as the job's spread blocks ask");
   });
 
@@ -88,14 +90,19 @@ describe("rebalancing", () => {
     },
     { title: "a client with less than half, without that spread", onNodes: [1, 1, 3, 3, 5, 5], stops: 0 },
     { title: "a crowded client, without any block", onNodes: [1, 1, 1, 1, 2, 3], group: {}, stops: 2 },
-    { title: "a crowded client beside no empty one", onNodes: [1, 1, 1, 2], zones: "aa", stops: 0 },
+    { title: "a crowded client beside no empty one", onNodes: [1, 1, 1, 2], zones: ["a", "a"], stops: 0 },
     {
       title: "a crowded client whose empty peers would skew the spread",
       onNodes: [1, 1, 2, 3],
-      zones: "abbb",
+      zones: ["a", "b", "b", "b"],
       stops: 0,
     },
-    { title: "clients without the attribute", onNodes: [1, 2, 3, 4, 5], zones: "aabb--", stops: 0 },
+    {
+      title: "clients without the attribute",
+      onNodes: [1, 2, 3, 4, 5],
+      zones: ["a", "a", "b", "b", null, null],
+      stops: 0,
+    },
     {
       title: "targets that are met",
       onNodes: [1, 1, 2, 2, 3],
@@ -130,8 +137,8 @@ describe("rebalancing", () => {
       const group = { Affinities: [{ LTarget: ZONE, Weight: 100, ...test }] };
       const crowded = `a crowded client with an affinity ${test.Operand} ${test.RTarget}`;
       return [
-        { title: `${crowded}, alone in its zone`, onNodes: [1, 1, 1, 1], zones: "abc", group, stops: 0 },
-        { title: `${crowded}, beside an equal one`, onNodes: [1, 1, 1, 1], zones: "aab", group, stops: 1 },
+        { title: `${crowded}, alone in its zone`, onNodes: [1, 1, 1, 1], zones: ["a", "b", "c"], group, stops: 0 },
+        { title: `${crowded}, beside an equal one`, onNodes: [1, 1, 1, 1], zones: ["a", "a", "b"], group, stops: 1 },
       ];
     }),
     ...[
@@ -140,7 +147,7 @@ describe("rebalancing", () => {
     ].map((percents) => ({
       title: `an empty zone without a share in ${JSON.stringify(percents)}, while zone b is down`,
       onNodes: [1, 1, 1, 2, 2, 2],
-      zones: "aacc",
+      zones: ["a", "a", "c", "c"],
       group: { Spreads: [spreadOn(ZONE, percents)] },
       stops: 0,
     })),
@@ -166,12 +173,12 @@ describe("rebalancing", () => {
   });
 
   test.each([
-    { Meta: {}, ends: "123456" },
-    { Meta: { ibrl_cross_datacenters: "false" }, ends: "112344" },
-  ])("crosses datacenters unless a key forbids it: %j", async ({ Meta, ends }) => {
+    { Meta: {}, endsOnNodes: [1, 2, 3, 4, 5, 6] },
+    { Meta: { ibrl_cross_datacenters: "false" }, endsOnNodes: [1, 1, 2, 3, 4, 4] },
+  ])("crosses datacenters unless a key forbids it: %j", async ({ Meta, endsOnNodes }) => {
     const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, group: { ...BY_ZONE, Meta } });
     for (const n of [5, 6]) model.client(n).datacenter = "dc2";
-    expect(await nodesAfterMinutes(9)).toBe(ends);
+    expect(await nodesAfterMinutes(9)).toEqual(endsOnNodes);
   });
 
   test("neither plans nor waits for clients that the constraints rule out", async () => {
@@ -180,7 +187,7 @@ describe("rebalancing", () => {
     model.excludedNodes = [5, 6];
     model.setNode(5, "bad");
     model.client(6).isDraining = true;
-    expect([await nodesAfterMinutes(9), model.plannedOn]).toEqual(["122334", [["client-3", "client-4"]]]);
+    expect([await nodesAfterMinutes(9), model.plannedOn]).toEqual([[1, 2, 2, 3, 3, 4], [["client-3", "client-4"]]]);
   });
 
   test("names the clients without room, and what the allocation needs", async () => {
@@ -212,50 +219,65 @@ describe("rebalancing", () => {
     await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, replacing }));
     model.startFollowingLeader();
     await model.passSeconds(240);
-    expect([model.calls.length, await nodesAfterMinutes(7)]).toEqual([1, "123456"]);
+    expect([model.calls.length, await nodesAfterMinutes(7)]).toEqual([1, ONE_ON_EACH]);
   });
 
   test("records one move in a dry run, and makes none", async () => {
     const { model, nodesAfterMinutes } = cluster({ ...UNEVEN, rebalance: "dry-run" });
-    expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual(["112344", ["dry-run"]]);
+    expect([await nodesAfterMinutes(9), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["dry-run"]]);
     expect((await model.ledger()).following?.dryRuns).toHaveLength(1);
   });
 });
 
 describe("rebalancing a group that follows", () => {
-  const CROWDED = {
+  const CROWDED: Setting = {
     onNodes: [1, 1, 1, 3, 4, 5],
-    ranks: [1, 1, 3, 3, 3, 3] as Rank[],
-    sides: "nnffff",
+    ranks: [1, 1, 3, 3, 3, 3],
+    sides: ["near", "near", "far", "far", "far", "far"],
     followsRanks: true,
   };
 
-  test.each<Partial<Setting> & { title: string; ends: string }>([
-    { title: "within its side", group: WITH_SPREAD, ends: "112345" },
-    { title: "not if it opts out", group: WITH_SPREAD, rebalance: "false", ends: "111345" },
-    { title: "not in its dry run", group: { ...WITH_SPREAD, Meta: { ibrl_follow_ranks: "dry-run" } }, ends: "111345" },
-    { title: "not onto the other side", group: WITH_SPREAD, sides: "nfffff", ends: "111345" },
-    { title: "within its rank", group: PLAIN, onNodes: [1, 1, 1], ends: "112" },
-    { title: "not onto a worse rank", group: PLAIN, onNodes: [1, 1, 1], ranks: [1, 2, 3, 3, 3, 3], ends: "111" },
-    { title: "not if it has no policy's blocks", group: BY_ZONE, ends: "111345" },
+  test.each<Partial<Setting> & { title: string; endsOnNodes: number[] }>([
+    { title: "within its side", group: WITH_SPREAD, endsOnNodes: [1, 1, 2, 3, 4, 5] },
+    { title: "not if it opts out", group: WITH_SPREAD, rebalance: "false", endsOnNodes: [1, 1, 1, 3, 4, 5] },
+    {
+      title: "not in its dry run",
+      group: { ...WITH_SPREAD, Meta: { ibrl_follow_ranks: "dry-run" } },
+      endsOnNodes: [1, 1, 1, 3, 4, 5],
+    },
+    {
+      title: "not onto the other side",
+      group: WITH_SPREAD,
+      sides: ["near", "far", "far", "far", "far", "far"],
+      endsOnNodes: [1, 1, 1, 3, 4, 5],
+    },
+    { title: "within its rank", group: PLAIN, onNodes: [1, 1, 1], endsOnNodes: [1, 1, 2] },
+    {
+      title: "not onto a worse rank",
+      group: PLAIN,
+      onNodes: [1, 1, 1],
+      ranks: [1, 2, 3, 3, 3, 3],
+      endsOnNodes: [1, 1, 1],
+    },
+    { title: "not if it has no policy's blocks", group: BY_ZONE, endsOnNodes: [1, 1, 1, 3, 4, 5] },
     {
       title: "not for a spread over the sides that has lost its affinity",
       group: { Spreads: [spreadOn(sideAttribute("near"))] },
       rebalance: "true",
       onNodes: [1, 2, 3, 4, 5],
-      ends: "12345",
+      endsOnNodes: [1, 2, 3, 4, 5],
     },
-  ])("happens $title", async ({ ends, ...setting }) => {
+  ])("happens $title", async ({ endsOnNodes, ...setting }) => {
     const { model, nodesAfterMinutes } = cluster({ ...CROWDED, ...setting });
     for (const [i, client] of [...model.clients.values()].entries())
       client.properties = new Map([...client.properties, [sideAttribute("near"), i < 5 ? "near" : "far"]]);
-    expect(await nodesAfterMinutes(7)).toBe(ends);
+    expect(await nodesAfterMinutes(7)).toEqual(endsOnNodes);
   });
 
   test("waits while the policy's target is missing", async () => {
     const { model, nodesAfterMinutes } = cluster({ ...CROWDED, group: PLAIN, onNodes: [1, 1, 1] });
     model.target = undefined;
-    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["111", ["ranks-unknown"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual([[1, 1, 1], ["ranks-unknown"]]);
   });
 
   test("lets a move toward a better rank go first", async () => {
@@ -287,16 +309,16 @@ describe("rebalancing waits", () => {
       model.setNode(5, "good");
       await nodesAfterMinutes(0.5);
     }
-    expect([await nodesAfterMinutes(4), await nodesAfterMinutes(3)]).toEqual(["112344", "123456"]);
+    expect([await nodesAfterMinutes(4), await nodesAfterMinutes(3)]).toEqual([UNEVEN.onNodes, ONE_ON_EACH]);
   });
 
   test("after a drain that began and ended between two rounds", async () => {
     const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
     await nodesAfterMinutes(4);
     model.drainNode(6);
-    expect(await nodesAfterMinutes(4.5)).toBe("112344");
+    expect(await nodesAfterMinutes(4.5)).toEqual(UNEVEN.onNodes);
     expect(await reason()).toContain("node-6 has just been drained");
-    expect(await nodesAfterMinutes(3)).toBe("123455");
+    expect(await nodesAfterMinutes(3)).toEqual([1, 2, 3, 4, 5, 5]);
   });
 
   test("after the drain of a client that is then purged", async () => {
@@ -304,52 +326,52 @@ describe("rebalancing waits", () => {
     model.client(6).isDraining = true;
     await nodesAfterMinutes(7);
     model.clients.delete("client-6");
-    expect(await nodesAfterMinutes(4)).toBe("112344");
+    expect(await nodesAfterMinutes(4)).toEqual(UNEVEN.onNodes);
     expect(await reason()).toContain("node-6 has just been drained");
-    expect(await nodesAfterMinutes(3)).toBe("123455");
+    expect(await nodesAfterMinutes(3)).toEqual([1, 2, 3, 4, 5, 5]);
   });
 
   test("while Nomad could choose a faulty client, and for each client that has returned", async () => {
     const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
     model.setNode(6, "bad");
-    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["112344", ["faulty-node"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["faulty-node"]]);
     model.setNode(6, "good");
-    expect(await nodesAfterMinutes(4.5)).toBe("112344");
+    expect(await nodesAfterMinutes(4.5)).toEqual(UNEVEN.onNodes);
     expect(await reason()).toContain("if node-6 stays healthy");
-    expect(await nodesAfterMinutes(3)).toBe("123456");
+    expect(await nodesAfterMinutes(3)).toEqual(ONE_ON_EACH);
   });
 
   test("during a fault for which no single node is to blame, and for five minutes after it", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     for (const n of [4, 5, 6]) model.hosts.get(`node-${n}`)!.sharesFault = true;
-    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual(["112344", ["network-fault"]]);
+    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["network-fault"]]);
     for (const n of [4, 5, 6]) model.setNode(n, "good");
-    expect(await nodesAfterMinutes(4.5)).toBe("112344");
-    expect(await nodesAfterMinutes(3)).toBe("123456");
+    expect(await nodesAfterMinutes(4.5)).toEqual(UNEVEN.onNodes);
+    expect(await nodesAfterMinutes(3)).toEqual(ONE_ON_EACH);
   });
 
   test("for a client that has returned, also with a move that has another target", async () => {
-    const { model, nodesAfterMinutes } = cluster({ onNodes: [1, 1, 1, 1, 3, 3], zones: "aabc" });
+    const { model, nodesAfterMinutes } = cluster({ onNodes: [1, 1, 1, 1, 3, 3], zones: ["a", "a", "b", "c"] });
     model.setNode(4, "unresponsive");
     await nodesAfterMinutes(3);
     model.setNode(4, "good");
-    expect(await nodesAfterMinutes(4.5)).toBe("111133");
-    expect(await nodesAfterMinutes(4)).toBe("113344");
+    expect(await nodesAfterMinutes(4.5)).toEqual([1, 1, 1, 1, 3, 3]);
+    expect(await nodesAfterMinutes(4)).toEqual([1, 1, 3, 3, 4, 4]);
   });
 
   test.each([
-    { group: PLAIN, ends: "112" },
-    { group: { ...PLAIN, Spreads: [...PLAIN.Spreads, ...BY_ZONE.Spreads] }, ends: "111" },
-  ])("for a faulty client unless the guard keeps work off it (case %#)", async ({ group, ends }) => {
+    { group: PLAIN, endsOnNodes: [1, 1, 2] },
+    { group: { ...PLAIN, Spreads: [...PLAIN.Spreads, ...BY_ZONE.Spreads] }, endsOnNodes: [1, 1, 1] },
+  ])("for a faulty client unless the guard keeps work off it (case %#)", async ({ group, endsOnNodes }) => {
     const { model, nodesAfterMinutes } = cluster({
       onNodes: [1, 1, 1],
-      zones: "aab",
+      zones: ["a", "a", "b"],
       ranks: [1, 1, 6],
       followsRanks: true,
       group,
     });
     model.setNode(3, "bad");
-    expect(await nodesAfterMinutes(7)).toBe(ends);
+    expect(await nodesAfterMinutes(7)).toEqual(endsOnNodes);
   });
 
   const WITHOUT_SIDECAR = { condition: "unresponsive", isAliveWithoutSidecar: true } as const;
@@ -357,14 +379,14 @@ describe("rebalancing waits", () => {
   test("for the usual five minutes for a rebuilt zone whose clients have no sidecar", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     for (const n of [5, 6]) model.hosts.set(`node-${n}`, WITHOUT_SIDECAR);
-    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual([UNEVEN.onNodes, ONE_ON_EACH]);
   });
 
   test("for five more minutes if the leader has seen those sidecars go", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     await nodesAfterMinutes(0.5);
     for (const n of [5, 6]) model.hosts.set(`node-${n}`, WITHOUT_SIDECAR);
-    expect([await nodesAfterMinutes(9.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+    expect([await nodesAfterMinutes(9.5), await nodesAfterMinutes(4)]).toEqual([UNEVEN.onNodes, ONE_ON_EACH]);
   });
 
   test.each([
@@ -376,35 +398,41 @@ describe("rebalancing waits", () => {
       model.hosts.delete(`node-${n}`);
       if (host) model.hosts.set(`node-${n}`, host);
     }
-    expect([await nodesAfterMinutes(12), model.plannedOn]).toEqual(["112344", []]);
+    expect([await nodesAfterMinutes(12), model.plannedOn]).toEqual([UNEVEN.onNodes, []]);
   });
 
   test("for ever for a client without a sidecar, if the group has a policy", async () => {
-    const crowded = { onNodes: [1, 1, 1], zones: "aa", ranks: [1, 5] as Rank[], followsRanks: true, group: PLAIN };
+    const crowded = {
+      onNodes: [1, 1, 1],
+      zones: ["a", "a"],
+      ranks: [1, 5] as Rank[],
+      followsRanks: true,
+      group: PLAIN,
+    };
     const { model, nodesAfterMinutes } = cluster(crowded);
     model.hosts.set("node-2", WITHOUT_SIDECAR);
-    expect(await nodesAfterMinutes(12)).toBe("111");
+    expect(await nodesAfterMinutes(12)).toEqual([1, 1, 1]);
   });
 
   test.each([[[6]], [[5, 6]]])("while the targets %j are too busy to measure, and five minutes more", async (busy) => {
     const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
     for (const n of busy) model.hosts.get(`node-${n}`)!.isTooBusy = true;
-    expect(await nodesAfterMinutes(12)).toBe("112344");
+    expect(await nodesAfterMinutes(12)).toEqual(UNEVEN.onNodes);
     expect(await reason()).toContain(`the sidecar of node-${busy[0]} is too busy to measure`);
     for (const n of busy) model.setNode(n, "good");
-    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual(["112344", "123456"]);
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(4)]).toEqual([UNEVEN.onNodes, ONE_ON_EACH]);
   });
 
   test("not for a busy client that the group would leave", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     model.hosts.get("node-1")!.isTooBusy = true;
-    expect(await nodesAfterMinutes(9)).toBe("123456");
+    expect(await nodesAfterMinutes(9)).toEqual(ONE_ON_EACH);
   });
 
   test("during a pause", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     model.pause.isPaused = true;
-    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["112344", ["paused"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["paused"]]);
   });
 });
 
@@ -423,14 +451,14 @@ describe("a miss of rebalancing", () => {
   });
 
   test("is not counted if other allocations have moved before the leader could judge the move", async () => {
-    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: "aabc" });
+    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: ["a", "a", "b", "c"] });
     while (model.calls.length === 0) await model.passSeconds(1);
     const other = live().find(({ clientId }) => clientId === "client-3")!;
     job.allocations.push({ ...other, id: "drained", clientId: "client-4" });
     other.isLive = false;
     await nodesAfterMinutes(1);
     expect(await model.stayCodes()).not.toContain("rebalancing-missed");
-    expect(await nodesAfterMinutes(7)).toBe("234");
+    expect(await nodesAfterMinutes(7)).toEqual([2, 3, 4]);
   });
 
   /** Lets the group miss once, and then pretends that it has so many misses, of which the last was days ago. */
@@ -475,7 +503,7 @@ describe("a miss of rebalancing", () => {
     const { model, nodesAfterMinutes } = cluster({
       onNodes: [1, 1, 1],
       ranks: [1, 1, 3],
-      zones: "aab",
+      zones: ["a", "a", "b"],
       group: PLAIN,
       landsOn: 3,
     });
@@ -484,11 +512,11 @@ describe("a miss of rebalancing", () => {
   });
 
   test("includes a replacement that fails later, and is rescheduled to where it came from", async () => {
-    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: "aabc" });
-    expect(await nodesAfterMinutes(10)).toBe("234");
+    const { model, job, live, nodesAfterMinutes } = cluster({ onNodes: [1, 2, 3], zones: ["a", "a", "b", "c"] });
+    expect(await nodesAfterMinutes(10)).toEqual([2, 3, 4]);
     const moved = live().at(-1)!;
     job.allocations.push({ ...moved, id: "again", clientId: "client-1" });
     Object.assign(moved, { isLive: false, fields: { ClientStatus: "failed" } });
-    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["123", ["rebalancing-missed"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual([[1, 2, 3], ["rebalancing-missed"]]);
   });
 });

@@ -4,7 +4,7 @@ import { canCancelRanks, ownRulesOf } from "../../../../../src/features/steering
 import { renderedBlocksOf, surplusSide } from "../../../../../src/features/steering/planner/jobs/rendered-blocks.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { type Rank, rankAttribute, type Side, sideAttribute } from "../../../../../src/features/steering/ranks/rank.js";
-import { EligibilityModel } from "../../../../harness/eligibility-model.js";
+import { EligibilityModel, type ModelSide } from "../../../../harness/eligibility-model.js";
 
 const Affinities = rankAffinities("near");
 const SPREAD = { Attribute: sideAttribute("near") };
@@ -33,12 +33,18 @@ function groupWith(group: object, job: object = {}) {
 interface Layout {
   onNodes: number[];
   ranks?: Rank[];
-  sides?: string;
+  sides?: ModelSide[];
   replacesOnNode?: number;
   group?: object;
 }
 
-function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOnNode = 3, group }: Layout) {
+function spreading({
+  onNodes,
+  ranks = [1, 1, 3, 3],
+  sides = ["near", "near", "far", "far"],
+  replacesOnNode = 3,
+  group,
+}: Layout) {
   const model = Object.assign(new EligibilityModel(ranks.length), { ranks, sides });
   const job = model.addJobOnNodes("api", onNodes, {
     hasMeta: false,
@@ -49,16 +55,15 @@ function spreading({ onNodes, ranks = [1, 1, 3, 3], sides = "nnff", replacesOnNo
   });
   model.startFollowingLeader();
   const live = () => job.allocations.filter(({ isLive }) => isLive);
-  /** Advances the time, and makes all replacements healthy. Returns the allocations' nodes, such as "113" for 1, 1 and 3. */
+  /** Advances the time, and makes all replacements healthy. Returns the number of each allocation's node, sorted. */
   const nodesAfterMinutes = async (minutes: number) => {
     for (let step = 0; step < minutes * 2; step++) {
       await model.passSeconds(30);
       for (const allocation of live()) allocation.isHealthy = true;
     }
     return live()
-      .map(({ clientId }) => clientId.at(-1) ?? "")
-      .sort()
-      .join("");
+      .map(({ clientId }) => Number(clientId.replace("client-", "")))
+      .sort((a, b) => a - b);
   };
   return { model, job, live, nodesAfterMinutes };
 }
@@ -108,34 +113,69 @@ describe("the job's own rules", () => {
 });
 
 describe("a group with the blocks of --spread", () => {
-  test.each<Layout & { title: string; ends: string; codes?: string[] }>([
+  test.each<Layout & { title: string; endsOnNodes: number[]; codes?: string[] }>([
     {
       title: "moves inwards until half is near",
       onNodes: [3, 3, 3, 4, 4, 4],
-      ends: "111344",
+      endsOnNodes: [1, 1, 1, 3, 4, 4],
       codes: ["far-by-design"],
     },
-    { title: "moves outwards", onNodes: [1, 2, 2], replacesOnNode: 3, ends: "123", codes: ["far-by-design"] },
-    { title: "leaves rank 6", ranks: [1, 1, 6], sides: "nn-", onNodes: [1, 2, 3], ends: "112", codes: ["no-far-node"] },
-    { title: "leaves rank 9", ranks: [9, 1, 3], sides: "-nf", onNodes: [1, 2], replacesOnNode: 3, ends: "23" },
-    { title: "stays on rank 5", ranks: [1, 1, 5], sides: "nn-", onNodes: [1, 2, 3], ends: "123", codes: [] },
-    { title: "stays on a slow near node", ranks: [1, 3, 1, 1], onNodes: [1, 2, 3], ends: "123" },
-    { title: "stays on a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], ends: "124" },
-    { title: "stays far if only far nodes are better", ranks: [4, 4, 1, 3], onNodes: [3, 4, 4], ends: "344" },
-    { title: "stays if no client has a side", sides: "", onNodes: [1, 3, 4], ends: "134" },
-  ])("$title", async ({ ends, codes, ...layout }) => {
+    {
+      title: "moves outwards",
+      onNodes: [1, 2, 2],
+      replacesOnNode: 3,
+      endsOnNodes: [1, 2, 3],
+      codes: ["far-by-design"],
+    },
+    {
+      title: "leaves rank 6",
+      ranks: [1, 1, 6],
+      sides: ["near", "near", "none"],
+      onNodes: [1, 2, 3],
+      endsOnNodes: [1, 1, 2],
+      codes: ["no-far-node"],
+    },
+    {
+      title: "leaves rank 9",
+      ranks: [9, 1, 3],
+      sides: ["none", "near", "far"],
+      onNodes: [1, 2],
+      replacesOnNode: 3,
+      endsOnNodes: [2, 3],
+    },
+    {
+      title: "stays on rank 5",
+      ranks: [1, 1, 5],
+      sides: ["near", "near", "none"],
+      onNodes: [1, 2, 3],
+      endsOnNodes: [1, 2, 3],
+      codes: [],
+    },
+    { title: "stays on a slow near node", ranks: [1, 3, 1, 1], onNodes: [1, 2, 3], endsOnNodes: [1, 2, 3] },
+    { title: "stays on a slow far node", ranks: [1, 1, 2, 3], onNodes: [1, 2, 4], endsOnNodes: [1, 2, 4] },
+    {
+      title: "stays far if only far nodes are better",
+      ranks: [4, 4, 1, 3],
+      onNodes: [3, 4, 4],
+      endsOnNodes: [3, 4, 4],
+    },
+    { title: "stays if no client has a side", sides: [], onNodes: [1, 3, 4], endsOnNodes: [1, 3, 4] },
+  ])("$title", async ({ endsOnNodes, codes, ...layout }) => {
     const { model, nodesAfterMinutes } = spreading({ replacesOnNode: 1, group: WITH_SPREAD, ...layout });
-    expect(await nodesAfterMinutes(12)).toBe(ends);
+    expect(await nodesAfterMinutes(12)).toEqual(endsOnNodes);
     const isWellPlaced = expect.stringMatching(/^(far-by-design|ranks-count-alike)$/);
     expect(await model.stayCodes()).toEqual(codes ?? [isWellPlaced]);
-    if (ends === layout.onNodes.join("")) expect(model.calls).toEqual([]);
+    if (endsOnNodes.join() === layout.onNodes.join()) expect(model.calls).toEqual([]);
   });
 
   test("waits five minutes when a node that was far by design gets rank 6 without being faulty", async () => {
     const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 3], replacesOnNode: 4, group: WITH_SPREAD });
-    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
-    Object.assign(model, { ranks: [1, 1, 6, 3], sides: "nn-f" });
-    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(2)]).toEqual(["123", "124"]);
+    expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual([[1, 2, 3], ["far-by-design"]]);
+    Object.assign(model, { ranks: [1, 1, 6, 3], sides: ["near", "near", "none", "far"] });
+    expect([await nodesAfterMinutes(4.5), await nodesAfterMinutes(2)]).toEqual([
+      [1, 2, 3],
+      [1, 2, 4],
+    ]);
   });
 
   test("does not take room on a better far node for room on the near side", async () => {
@@ -145,19 +185,19 @@ describe("a group with the blocks of --spread", () => {
       group: WITH_SPREAD,
     });
     job.fitsOn = (id) => id === "client-3";
-    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual(["444", ["no-room-on-better-nodes"]]);
+    expect([await nodesAfterMinutes(7), await model.stayCodes()]).toEqual([[4, 4, 4], ["no-room-on-better-nodes"]]);
   });
 
   test("counts an inward move that ends on a better far node as a miss", async () => {
     const { model, nodesAfterMinutes } = spreading({ ranks: [1, 1, 2, 3], onNodes: [4, 4, 4], group: WITH_SPREAD });
-    expect([await nodesAfterMinutes(12), await model.stayCodes()]).toEqual(["344", ["retry-backoff"]]);
+    expect([await nodesAfterMinutes(12), await model.stayCodes()]).toEqual([[3, 4, 4], ["retry-backoff"]]);
   });
 
   test("is not held back by a rank that the clients' properties still show", async () => {
     const group = { ...WITH_SPREAD, Affinities: [...WITH_SPREAD.Affinities, SSD] };
     const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 3, 4], replacesOnNode: 2, group });
     for (const n of [1, 2]) model.client(n).properties = new Map([[RANKS, "6"]]);
-    expect(await nodesAfterMinutes(7)).toBe("124");
+    expect(await nodesAfterMinutes(7)).toEqual([1, 2, 4]);
   });
 });
 
@@ -165,7 +205,7 @@ describe("a group with the plain blocks", () => {
   test("gathers on the best nodes, although its guard is a spread", async () => {
     const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 3], replacesOnNode: 1, group: PLAIN });
     for (const [i, rank] of model.ranks.entries()) model.client(i + 1).properties = new Map([[RANKS, String(rank)]]);
-    expect(await nodesAfterMinutes(7)).toBe("112");
+    expect(await nodesAfterMinutes(7)).toEqual([1, 1, 2]);
   });
 });
 
@@ -191,18 +231,23 @@ describe("surplusSide", () => {
 });
 
 describe("an inward move", () => {
-  test.each<Layout & { title: string; ends: string }>([
-    { title: "takes a group of one inwards", onNodes: [3], ends: "1" },
+  test.each<Layout & { title: string; endsOnNodes: number[] }>([
+    { title: "takes a group of one inwards", onNodes: [3], endsOnNodes: [1] },
     {
       title: "fills a lone best node up to half",
       ranks: [1, 2, 2, 2],
-      sides: "nfff",
+      sides: ["near", "far", "far", "far"],
       onNodes: [1, 2, 3, 4],
-      ends: "1134",
+      endsOnNodes: [1, 1, 3, 4],
     },
-    { title: "does not count an unconfirmed side", sides: "nnfF", onNodes: [3, 3, 3, 4, 4, 4], ends: "333444" },
-  ])("$title", async ({ ends, ...layout }) => {
-    expect(await spreading({ replacesOnNode: 1, ...layout }).nodesAfterMinutes(12)).toBe(ends);
+    {
+      title: "does not count an unconfirmed side",
+      sides: ["near", "near", "far", "unconfirmed far"],
+      onNodes: [3, 3, 3, 4, 4, 4],
+      endsOnNodes: [3, 3, 3, 4, 4, 4],
+    },
+  ])("$title", async ({ endsOnNodes, ...layout }) => {
+    expect(await spreading({ replacesOnNode: 1, ...layout }).nodesAfterMinutes(12)).toEqual(endsOnNodes);
   });
 
   test("uses the new sides right after a failover, although the clients' properties show the old ones", async () => {
@@ -213,9 +258,13 @@ describe("an inward move", () => {
         [SPREAD.Attribute, n < 3 ? "near" : "far"],
         ["${meta.rack}", "r1"],
       ]);
-    expect([await nodesAfterMinutes(6), await model.stayCodes()]).toEqual(["123", ["far-by-design"]]);
-    Object.assign(model, { ranks: [3, 3, 1, 1], sides: "ffnn", target: { id: "second", isFollowedQuickly: true } });
-    expect([await nodesAfterMinutes(3), await model.stayCodes()]).toEqual(["233", ["far-by-design"]]);
+    expect([await nodesAfterMinutes(6), await model.stayCodes()]).toEqual([[1, 2, 3], ["far-by-design"]]);
+    Object.assign(model, {
+      ranks: [3, 3, 1, 1],
+      sides: ["far", "far", "near", "near"],
+      target: { id: "second", isFollowedQuickly: true },
+    });
+    expect([await nodesAfterMinutes(3), await model.stayCodes()]).toEqual([[2, 3, 3], ["far-by-design"]]);
   });
 });
 
@@ -223,8 +272,11 @@ describe("an outward move", () => {
   test("leaves the most crowded client after the usual wait, even after a failover, until three quarters are near", async () => {
     const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 1, 2, 2, 2, 2] });
     model.target = { id: "second", isFollowedQuickly: true };
-    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual(["112222", ["waiting-to-spread"]]);
-    expect(await nodesAfterMinutes(3)).toBe("112233");
+    expect([await nodesAfterMinutes(4.5), await model.stayCodes()]).toEqual([
+      [1, 1, 2, 2, 2, 2],
+      ["waiting-to-spread"],
+    ]);
+    expect(await nodesAfterMinutes(3)).toEqual([1, 1, 2, 2, 3, 3]);
     expect((await model.ledger()).actions[0]?.reason).toContain(
       "Too many of its group's allocations ran in the same zone as the target of policy near.",
     );
@@ -236,13 +288,13 @@ describe("an outward move", () => {
     const { live, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2] });
     await nodesAfterMinutes(3);
     for (const allocation of live().slice(1)) allocation.id += "-new";
-    expect(await nodesAfterMinutes(3)).toBe("123");
+    expect(await nodesAfterMinutes(3)).toEqual([1, 2, 3]);
   });
 
   test("also applies to allocations that wait in vain for a better near client", async () => {
     const { job, nodesAfterMinutes } = spreading({ ranks: [1, 3, 3, 3], onNodes: [2, 2] });
     job.fitsOn = (id) => id !== "client-1";
-    expect(await nodesAfterMinutes(6)).toBe("23");
+    expect(await nodesAfterMinutes(6)).toEqual([2, 3]);
   });
 
   test.each<Partial<Layout> & { title: string; codes: string[]; change?: (model: EligibilityModel) => unknown }>([
@@ -258,21 +310,21 @@ describe("an outward move", () => {
     {
       title: "if only the survivors are near",
       ranks: [1, 1, 3, 5],
-      sides: "nnf-",
+      sides: ["near", "near", "far", "none"],
       onNodes: [1, 1, 2, 4, 4, 4],
       codes: [],
     },
     { title: "while the target is missing", change: (model) => (model.target = undefined), codes: [] },
-    { title: "in a single zone", sides: "nnnn", codes: ["no-far-node"] },
+    { title: "in a single zone", sides: ["near", "near", "near", "near"], codes: ["no-far-node"] },
     {
       title: "for a borrowed side",
-      sides: "nnF-",
+      sides: ["near", "near", "unconfirmed far", "none"],
       change: (model) => (model.borrowerNodes = [3]),
       codes: ["no-far-node"],
     },
     {
       title: "into another pool",
-      sides: "nnf-",
+      sides: ["near", "near", "far", "none"],
       change: (model) => (model.client(3).pool = "gpu"),
       codes: ["no-far-node"],
     },
@@ -297,7 +349,11 @@ describe("an outward move", () => {
       change: (model) => model.setNode(4, "unresponsive"),
       codes: ["unresponsive-node"],
     },
-    { title: "beside a dead client that the leader never saw", sides: "nnfN", codes: ["unresponsive-node"] },
+    {
+      title: "beside a dead client that the leader never saw",
+      sides: ["near", "near", "far", "unconfirmed near"],
+      codes: ["unresponsive-node"],
+    },
     {
       title: "against the job's own affinity",
       group: { Affinities: [...WITH_SPREAD.Affinities, SSD] },
@@ -314,14 +370,17 @@ describe("an outward move", () => {
 
   test.each<[string, (model: EligibilityModel) => unknown]>([
     ["takes no work", (model) => model.drainNode(4)],
-    ["has lost its side", (model) => (model.sides = "nnf-")],
+    ["has lost its side", (model) => (model.sides = ["near", "near", "far", "none"])],
     ["is in another pool", (model) => (model.client(4).pool = "gpu")],
   ])("is not held up by an unresponsive client that %s", async (_, change) => {
-    const { model, nodesAfterMinutes } = spreading({ onNodes: [1, 2, 2], sides: "nnfF" });
+    const { model, nodesAfterMinutes } = spreading({
+      onNodes: [1, 2, 2],
+      sides: ["near", "near", "far", "unconfirmed far"],
+    });
     model.setNode(4, "unresponsive");
-    expect(await nodesAfterMinutes(6)).toBe("122");
+    expect(await nodesAfterMinutes(6)).toEqual([1, 2, 2]);
     change(model);
-    expect(await nodesAfterMinutes(1)).toBe("123");
+    expect(await nodesAfterMinutes(1)).toEqual([1, 2, 3]);
   });
 
   test("needs one far client with room that was healthy for the whole wait", async () => {
@@ -331,8 +390,8 @@ describe("an outward move", () => {
     model.setNode(3, "unresponsive");
     await nodesAfterMinutes(0.5);
     model.setNode(3, "good");
-    expect(await nodesAfterMinutes(4.5)).toBe("12");
-    expect(await nodesAfterMinutes(1.5)).toBe("23");
+    expect(await nodesAfterMinutes(4.5)).toEqual([1, 2]);
+    expect(await nodesAfterMinutes(1.5)).toEqual([2, 3]);
   });
 
   test("begins its wait again after a gap in which the leader could not see the far client", async () => {
@@ -341,21 +400,25 @@ describe("an outward move", () => {
     model.answers.view = false;
     await nodesAfterMinutes(2);
     model.answers.view = true;
-    expect(await nodesAfterMinutes(4.5)).toBe("12");
-    expect(await nodesAfterMinutes(1.5)).toBe("23");
+    expect(await nodesAfterMinutes(4.5)).toEqual([1, 2]);
+    expect(await nodesAfterMinutes(1.5)).toEqual([2, 3]);
   });
 
   test("needs a far client that distinct_hosts leaves free", async () => {
     const Constraints = [{ LTarget: "", Operand: "distinct_hosts", RTarget: "true" }];
     const layout = { ranks: [1, 1, 1, 1, 3, 3] as Rank[], onNodes: [1, 2, 3, 4, 5], replacesOnNode: 6 };
-    const { model, nodesAfterMinutes } = spreading({ ...layout, sides: "nnnnf-", group: { Constraints } });
+    const { model, nodesAfterMinutes } = spreading({
+      ...layout,
+      sides: ["near", "near", "near", "near", "far", "none"],
+      group: { Constraints },
+    });
     expect([await nodesAfterMinutes(7), model.calls, await model.stayCodes()]).toEqual([
-      "12345",
+      [1, 2, 3, 4, 5],
       [],
       ["far-by-design", "no-far-node"],
     ]);
-    model.sides = "nnnnff";
-    expect([await nodesAfterMinutes(6), model.plannedOn]).toEqual(["23456", [["client-6"]]]);
+    model.sides = ["near", "near", "near", "near", "far", "far"];
+    expect([await nodesAfterMinutes(6), model.plannedOn]).toEqual([[2, 3, 4, 5, 6], [["client-6"]]]);
   });
 
   test("crosses datacenters unless the job forbids it, and names the key", async () => {
@@ -363,10 +426,10 @@ describe("an outward move", () => {
     model.target = { id: "first", isFollowedQuickly: false, isNear: true };
     for (const n of [3, 4]) model.client(n).datacenter = "dc2";
     job.fields = { Meta: { ibrl_follow_ranks: "true", ibrl_cross_datacenters: "false" } };
-    expect(await nodesAfterMinutes(6)).toBe("12");
+    expect(await nodesAfterMinutes(6)).toEqual([1, 2]);
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("ibrl_cross_datacenters keeps the group");
     job.fields = {};
-    expect(await nodesAfterMinutes(1)).toBe("23");
+    expect(await nodesAfterMinutes(1)).toEqual([2, 3]);
   });
 
   test("says that it waits, and not that there is no room, while a far client has not proven itself", async () => {
@@ -376,7 +439,7 @@ describe("an outward move", () => {
     await nodesAfterMinutes(6);
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("does not fit on node-3: memory exhausted");
     model.client(4).isEligible = true;
-    expect([await nodesAfterMinutes(1), await model.stayCodes()]).toEqual(["12", ["waiting-to-spread"]]);
+    expect([await nodesAfterMinutes(1), await model.stayCodes()]).toEqual([[1, 2], ["waiting-to-spread"]]);
   });
 
   test("ends after three misses, also under the next leader, and leaves the tries for an inward move", async () => {
@@ -385,9 +448,9 @@ describe("an outward move", () => {
     model.startFollowingLeader();
     await nodesAfterMinutes(50);
     expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["too-many-misses"]]);
-    Object.assign(model, { ranks: [1, 2, 2, 2], sides: "nfff" });
+    Object.assign(model, { ranks: [1, 2, 2, 2], sides: ["near", "far", "far", "far"] });
     job.replacesOnNode = 1;
-    expect(await nodesAfterMinutes(8)).toBe("112");
+    expect(await nodesAfterMinutes(8)).toEqual([1, 1, 2]);
   });
 });
 
@@ -396,17 +459,20 @@ describe("an outward move to a far client that has been faulty", () => {
   async function waitAfter(faults: number, { isAvoided = true, restMinutes = 0 } = {}) {
     const { model, nodesAfterMinutes } = spreading({
       ranks: [1, 1, 3],
-      sides: "nnf",
+      sides: ["near", "near", "far"],
       onNodes: [1, 2],
       group: WITH_SPREAD,
     });
     const fail = async () => {
-      Object.assign(model, { ranks: [1, 1, 6], sides: "nn-" }).setNode(3, isAvoided ? "bad" : "good");
+      Object.assign(model, { ranks: [1, 1, 6], sides: ["near", "near", "none"] }).setNode(
+        3,
+        isAvoided ? "bad" : "good",
+      );
       await nodesAfterMinutes(1);
       // The rank outlasts the finding, and both are one fault.
       model.setNode(3, "good");
       await nodesAfterMinutes(0.5);
-      Object.assign(model, { ranks: [1, 1, 3], sides: "nnf" });
+      Object.assign(model, { ranks: [1, 1, 3], sides: ["near", "near", "far"] });
     };
     model.pause.isPaused = true;
     await nodesAfterMinutes(2);
@@ -420,7 +486,7 @@ describe("an outward move to a far client that has been faulty", () => {
     await nodesAfterMinutes(1);
     const reason = (await model.ledger()).following?.stays[0]?.reason;
     let minutes = 1;
-    while (minutes < 70 && (await nodesAfterMinutes(1)) === "12") minutes++;
+    while (minutes < 70 && !(await nodesAfterMinutes(1)).includes(3)) minutes++;
     return { minutes, reason, stoppedAt: new Date(model.time.nowMs() - 60_000).toISOString().slice(11, 16) };
   }
 
@@ -471,7 +537,7 @@ describe("an outward move whose replacement fails", () => {
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("after the job's next deployment");
     job.version++;
     for (const allocation of live()) allocation.jobVersion++;
-    expect(await nodesAfterMinutes(2)).toBe("123");
+    expect(await nodesAfterMinutes(2)).toEqual([1, 2, 3]);
   });
 });
 
@@ -479,7 +545,13 @@ describe("a miss on a poor client", () => {
   const OWN_SPREAD = { ...PLAIN, Spreads: [...PLAIN.Spreads, { Attribute: "${meta.rack}" }] };
 
   function missing(group: object, { isAvoided = true, replacesOnNode = 3 } = {}) {
-    const setting = spreading({ ranks: [1, 1, 6, 6], sides: "nn--", onNodes: [1, 1, 2, 3, 3], replacesOnNode, group });
+    const setting = spreading({
+      ranks: [1, 1, 6, 6],
+      sides: ["near", "near", "none", "none"],
+      onNodes: [1, 1, 2, 3, 3],
+      replacesOnNode,
+      group,
+    });
     if (isAvoided) for (const n of [3, 4]) setting.model.setNode(n, "bad");
     return setting;
   }
@@ -525,7 +597,7 @@ describe("a miss on a poor client", () => {
   test("keeps the group neither on another faulty client, nor on one that has become ineligible", async () => {
     const { model, job, nodesAfterMinutes } = spreading({
       ranks: [1, 1, 6, 1],
-      sides: "",
+      sides: [],
       onNodes: [1, 1, 2, 3, 4],
       group: UNGUARDED,
     });
@@ -533,9 +605,9 @@ describe("a miss on a poor client", () => {
     await nodesAfterMinutes(5);
     job.replacesOnNode = 1;
     Object.assign(model, { ranks: [1, 1, 6, 6] }).setNode(4, "bad");
-    expect(await nodesAfterMinutes(3)).toBe("11123");
+    expect(await nodesAfterMinutes(3)).toEqual([1, 1, 1, 2, 3]);
     model.drainNode(3);
-    expect(await nodesAfterMinutes(2)).toBe("11112");
+    expect(await nodesAfterMinutes(2)).toEqual([1, 1, 1, 1, 2]);
   });
 });
 
@@ -546,13 +618,18 @@ describe("a miss of an inward move", () => {
     {
       title: "there are two near clients",
       ranks: [1, 1, 3, 3],
-      sides: "nnff",
+      sides: ["near", "near", "far", "far"],
       onNodes: [1, 3, 4],
       replacesOnNode: 3,
       stops: 3,
     },
   ])("allows $stops stops in all if $title", async ({ stops, ...layout }) => {
-    const { model, nodesAfterMinutes } = spreading({ ranks: [1, 2, 2], sides: "nff", group: WITH_SPREAD, ...layout });
+    const { model, nodesAfterMinutes } = spreading({
+      ranks: [1, 2, 2],
+      sides: ["near", "far", "far"],
+      group: WITH_SPREAD,
+      ...layout,
+    });
     await nodesAfterMinutes(80);
     expect([model.calls.length, await model.stayCodes()]).toEqual([stops, ["too-many-misses"]]);
   });

@@ -12,12 +12,15 @@ import { RankedCluster } from "../../../../harness/ranked-cluster.js";
 import { identity } from "../../../../harness/records.js";
 
 const NAME = "near-cache";
+/** The ranks of the six nodes, one digit for each, by the zones in which the target runs. */
+const [NEAR_A, NEAR_B, NEAR_C, NEAR_A_AND_B] = ["113333", "331133", "333311", "111133"];
+const UNRANKED = "555555";
 
 /** Each of three zones has two nodes. The policy is a new one from --near. */
 async function ranked(fields: Partial<ServiceFields> = {}) {
   const target = { service: "cache", tag: "master", ...fields };
   const bytes = nearPolicy(NAME, target);
-  const cluster = new RankedCluster("aabbcc".split("").map((zone) => ({ zone, datacenter: zone })));
+  const cluster = new RankedCluster(["a", "a", "b", "b", "c", "c"].map((zone) => ({ zone, datacenter: zone })));
   let keeper = cluster.lead("near-*");
   const put = (content = bytes) => {
     const deps = { consul: cluster.kv, self: { identity: identity(1) }, clock: cluster.time, wasm: {} };
@@ -55,7 +58,7 @@ describe("an instance that warns", () => {
       lab.cluster.external = instances;
       return lab.settled();
     };
-    expect(await register(passes("node-2"), warns("node-4"), warns("node-5"))).toBe("113333");
+    expect(await register(passes("node-2"), warns("node-4"), warns("node-5"))).toBe(NEAR_A);
     return { ...lab, register };
   }
 
@@ -63,22 +66,22 @@ describe("an instance that warns", () => {
     const { cluster, register, status } = await withPrimary();
     const { writes } = cluster;
     expect([await register(fails("node-2"), warns("node-4"), warns("node-5")), cluster.writes]).toEqual([
-      "113333",
+      NEAR_A,
       writes,
     ]);
     expect(status()?.problem).toContain("fails a health check on node-2");
-    expect(await register(warns("node-4"), warns("node-5"))).toBe("113333");
+    expect(await register(warns("node-4"), warns("node-5"))).toBe(NEAR_A);
     expect(status()?.problem).toContain("has a check that warns on node-4, node-5");
-    expect(await register(fails("node-2"), warns("node-4"), passes("node-5"))).toBe("333311");
+    expect(await register(fails("node-2"), warns("node-4"), passes("node-5"))).toBe(NEAR_C);
   });
 
   test("does not take a target without a tag to another host, even if it is alone and the leader is new", async () => {
     const { register, status, elect } = await withPrimary();
-    expect(await register(warns("node-4"))).toBe("113333");
+    expect(await register(warns("node-4"))).toBe(NEAR_A);
     elect();
-    expect(await register(warns("node-4"))).toBe("113333");
+    expect(await register(warns("node-4"))).toBe(NEAR_A);
     expect(status()?.problem).toContain("has a check that warns on node-4, so it may be a replica");
-    expect([await register(warns("node-2")), status()?.problem]).toEqual(["113333", undefined]);
+    expect([await register(warns("node-2")), status()?.problem]).toEqual([NEAR_A, undefined]);
   });
 
   test("stays a replica if it had the tag beside the primary, until it passes", async () => {
@@ -86,17 +89,17 @@ describe("an instance that warns", () => {
     cluster.listError = new NomadError("no-leader", "clients", "No cluster leader");
     await register(warns("node-4"));
     cluster.listError = undefined;
-    expect(await register(warns("node-4"))).toBe("113333");
+    expect(await register(warns("node-4"))).toBe(NEAR_A);
     expect(status()?.problem).toContain("has a check that warns on node-4, so it may be a replica");
-    expect(await register(passes("node-4"))).toBe("331133");
-    expect([await register(warns("node-4")), status()?.problem]).toEqual(["331133", undefined]);
+    expect(await register(passes("node-4"))).toBe(NEAR_B);
+    expect([await register(warns("node-4")), status()?.problem]).toEqual([NEAR_B, undefined]);
   });
 
   test("is followed if it gets the tag in a promotion, once the failed primary has gone", async () => {
     const { register } = await withPrimary("master");
     await register(passes("node-2"), { ...warns("node-4"), tags: ["standby"] });
-    expect(await register(fails("node-2"), warns("node-4"))).toBe("113333");
-    expect(await register(warns("node-4"))).toBe("331133");
+    expect(await register(fails("node-2"), warns("node-4"))).toBe(NEAR_A);
+    expect(await register(warns("node-4"))).toBe(NEAR_B);
   });
 });
 
@@ -107,7 +110,7 @@ describe("a second host", () => {
       const { cluster, keeper, runOn, status } = await ranked(fields);
       await runOn(0);
       const writes = cluster.writes;
-      expect([await runOn(0, 2), cluster.writes, keeper().targetOf(NAME)]).toEqual(["113333", writes, undefined]);
+      expect([await runOn(0, 2), cluster.writes, keeper().targetOf(NAME)]).toEqual([NEAR_A, writes, undefined]);
       expect(status()).toMatchObject({ hasSecondPrimary: true, warnings: [] });
       expect(status()?.problem).toMatch(
         /is on 2 hosts: node-1, node-3\. .*Remove the stale instance.*`hypercore policy put near-cache --several-hosts`/,
@@ -115,26 +118,26 @@ describe("a second host", () => {
       const ranksForMoves = keeper()
         .current()
         ?.map(({ ranks }) => ranks.get(NAME) ?? "-");
-      expect(ranksForMoves?.join("")).toBe("11----");
-      expect([await runOn(2), status()?.problem]).toEqual(["331133", undefined]);
+      expect(ranksForMoves).toEqual([1, 1, "-", "-", "-", "-"]);
+      expect([await runOn(2), status()?.problem]).toEqual([NEAR_B, undefined]);
       expect(keeper().targetOf(NAME)?.isFollowedQuickly).toBe(true);
     },
   );
 
   test("is accepted neither by the first put, nor by another, nor by a new leader", async () => {
     const { put, runOn, status, elect } = await ranked();
-    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual(["555555", true]);
+    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual([UNRANKED, true]);
     await put();
     elect();
-    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual(["555555", true]);
+    expect([await runOn(2, 4), status()?.hasSecondPrimary]).toEqual([UNRANKED, true]);
   });
 
   test("is accepted with --several-hosts, and no longer with --no-several-hosts", async () => {
     const { bytes, put, runOn, status } = await ranked();
     await put(withHostChoice(NAME, bytes, true));
-    expect([await runOn(0, 2), status()?.problem]).toEqual(["111133", undefined]);
+    expect([await runOn(0, 2), status()?.problem]).toEqual([NEAR_A_AND_B, undefined]);
     await put(withHostChoice(NAME, bytes, false));
-    expect([await runOn(0, 4), status()?.hasSecondPrimary]).toEqual(["111133", true]);
+    expect([await runOn(0, 4), status()?.hasSecondPrimary]).toEqual([NEAR_A_AND_B, true]);
   });
 
   test("is neither a dead host that keeps its tag, nor another instance on the same host", async () => {
@@ -143,17 +146,18 @@ describe("a second host", () => {
       { node: "node-3", tags: ["master"], checks: [{ id: "redis", status: "critical" }] },
       { node: "node-1", tags: ["master"] },
     ];
-    expect([await runOn(0), status()?.problem, status()?.warnings]).toEqual(["113333", undefined, []]);
+    expect([await runOn(0), status()?.problem, status()?.warnings]).toEqual([NEAR_A, undefined, []]);
   });
 
   test("is not a disconnected client in Nomad's registry, but can be one that drains", async () => {
     const { cluster, runOn, status } = await ranked({ provider: "nomad" });
     cluster.change(0, { isDrained: true });
-    expect((await runOn(0)).slice(1)).toBe("12222");
+    const withoutNode1 = (ranks: string) => ranks.slice(1).split("").map(Number);
+    expect(withoutNode1(await runOn(0))).toEqual([1, 2, 2, 2, 2]);
     cluster.change(0, { isDown: true });
     await runOn(0);
     expect(status()?.problem).toContain("is on a Nomad client that is not ready: node-1.");
-    expect([(await runOn(0, 4)).slice(1), status()?.problem]).toEqual(["33311", undefined]);
+    expect([withoutNode1(await runOn(0, 4)), status()?.problem]).toEqual([[3, 3, 3, 1, 1], undefined]);
   });
 
   test("leaves room for the advice in a notice, however many hosts there are", async () => {
