@@ -17,10 +17,10 @@ async function connectOf(checkout: string): Promise<typeof connectNomad> {
 await runBench({ first: 0, histories: 600, checkout: "" }, async ({ first, histories, checkout }, signal) => {
   const connect = await connectOf(checkout);
   const rows = [];
-  for (let seed = first; seed < first + histories && !signal.aborted; seed += HISTORIES_PER_SERVER) {
+  for (let seed = first; seed < first + histories; seed += HISTORIES_PER_SERVER) {
     const length = Math.min(HISTORIES_PER_SERVER, first + histories - seed);
     const played = Array.from({ length }, (_, i) => generateHistory(seed + i, ROUNDS));
-    const { writes, harms, needlessHolds, needlessReverts } = await playHistories(played, connect);
+    const { writes, harms, needlessHolds, needlessReverts } = await playHistories(played, connect, signal);
     for (const [name, finding] of [...harms, ...needlessHolds, ...needlessReverts]) console.error(name, finding);
     const counts = { writes, harms: harms.size, holds: needlessHolds.size, reverts: needlessReverts.size };
     rows.push({ seeds: `${seed} to ${seed + length - 1}`, ...counts });

@@ -37,7 +37,11 @@ const QUIET_POLLS = 20;
 const MAX_CONCURRENT_JOBS = 32;
 
 /** Pass the `connectNomad` of a release to test that one. */
-export function playHistories(histories: readonly JobHistory[], connect: Connect = connectNomad): Promise<Findings> {
+export function playHistories(
+  histories: readonly JobHistory[],
+  connect: Connect = connectNomad,
+  signal?: AbortSignal,
+): Promise<Findings> {
   return withLoneServer((server) => {
     const jobs = histories.map((history) => new PlayedJob(history, server));
     const clock = { aheadMs: 0 };
@@ -47,7 +51,7 @@ export function playHistories(histories: readonly JobHistory[], connect: Connect
       clock.aheadMs = aheadMs;
       return stuckJobs();
     };
-    return new Trial(server.api, jobs, stuckJobsAfter).run();
+    return new Trial(server.api, jobs, stuckJobsAfter, signal).run();
   });
 }
 
@@ -60,6 +64,7 @@ class Trial {
     private jobs: readonly PlayedJob[],
     /** Runs IBRL's check as if this much time had passed. */
     private readonly stuckJobsAfter: (aheadMs: number) => Promise<StuckJob[]>,
+    private readonly signal: AbortSignal | undefined,
   ) {}
 
   async run(): Promise<Findings> {
@@ -132,7 +137,7 @@ class Trial {
         lastIndex = index;
         await this.#tendAllocations();
       }
-      await sleep(POLL_MS);
+      await sleep(POLL_MS, undefined, { signal: this.signal });
     }
   }
 
