@@ -24,18 +24,22 @@ export async function findHostRole(env: Environment, readSockets = readUdpSocket
     return (await runsHere(await readAgent(env))) ? "node" : "workstation";
   } catch (error) {
     // A node's user often has only a Nomad token, so that Consul refuses to describe its agent.
-    if (hasGossipSocket(readSockets())) return "node";
-    const lacksConsul = ["ECONNREFUSED", "ENOENT"].includes((error as Partial<AgentError>).fields?.errno ?? "");
+    const owners = gossipPortOwners(readSockets());
+    // Another user could open that port too.
+    if (owners.some((uid) => uid <= MAX_SYSTEM_UID || uid === process.getuid?.())) return "node";
+    const { code, fields } = error as Partial<AgentError>;
+    // An agent has responded, but none runs here.
+    if (code === "permission" && owners.length === 0) return "workstation";
+    const lacksConsul = ["ECONNREFUSED", "ENOENT"].includes(fields?.errno ?? "");
     return lacksConsul && (await resolvesToOtherHost(agentHostOf(env, "NOMAD_ADDR"))) ? "nomad-workstation" : "unknown";
   }
 }
 
-/** No tunnel opens Consul's gossip port. Another user could, so the owner must be a system account or the caller. */
-function hasGossipSocket(table: string): boolean {
-  return table.split("\n").some((line) => {
+/** Returns the IDs of the users that have Consul's gossip port open, which no tunnel does. */
+function gossipPortOwners(table: string): number[] {
+  return table.split("\n").flatMap((line) => {
     const { 1: local = "", 7: uid } = line.trim().split(/\s+/);
-    const isTrusted = Number(uid) <= MAX_SYSTEM_UID || Number(uid) === process.getuid?.();
-    return isTrusted && Number.parseInt(local.slice(-4), 16) === GOSSIP_PORT;
+    return Number.parseInt(local.slice(-4), 16) === GOSSIP_PORT ? Number(uid) : [];
   });
 }
 

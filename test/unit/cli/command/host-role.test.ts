@@ -20,8 +20,8 @@ describe("findHostRole", () => {
   test.each([
     { sockets: "the gossip port of a system account", table: socket(8_301, CONSUL_UID), role: "node" },
     { sockets: "the gossip port of another user", table: socket(8_301, STRANGER_UID), role: "unknown" },
-    { sockets: "another port of a system account", table: socket(5_353, CONSUL_UID), role: "unknown" },
-    { sockets: "no socket", table: "", role: "unknown" },
+    { sockets: "another port of a system account", table: socket(5_353, CONSUL_UID), role: "workstation" },
+    { sockets: "no socket", table: "", role: "workstation" },
   ])("if Consul refuses the token, a host with $sockets is $role", async ({ table, role }) => {
     const env = { CONSUL_HTTP_ADDR: `127.0.0.1:${refusingConsul.port}`, NOMAD_ADDR: FAR_NOMAD };
     expect(await findHostRole(env, () => table)).toBe(role);
