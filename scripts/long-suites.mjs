@@ -139,7 +139,6 @@ export const LONG_SUITES = [
       "`--nomad-eligibility` with pools and volumes, and the ranks that new clients borrow.",
     needs: ["root", "micromamba"],
     minutes: 41,
-    gate: true,
     tests: long("ranks", "workstation", "eligibility-pools", "borrowed-ranks"),
   },
   {
@@ -159,7 +158,6 @@ export const LONG_SUITES = [
       "silence and death, after `hypercore install`.",
     needs: ["root", "micromamba"],
     minutes: 15,
-    gate: true,
     tests: long("database-hosts"),
   },
   {
@@ -238,18 +236,16 @@ export const LONG_SUITES = [
       "fails over with one client in each zone.",
     needs: ["root", "micromamba"],
     minutes: 22,
-    gate: true,
     tests: long("first-policy"),
   },
   {
     name: "shape-table",
     purpose:
       "Takes over 30 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
-      "warnings of each. CI runs its short form.",
+      "warnings of each. It also tries a token that lacks `service:read`. CI runs its short form.",
     needs: ["root", "micromamba"],
-    minutes: 32,
-    gate: true,
-    tests: long("shape-table"),
+    minutes: 42,
+    tests: long("shape-table", "hidden-services"),
   },
   {
     name: "job-shapes",
@@ -259,7 +255,6 @@ export const LONG_SUITES = [
       "nothing starts.",
     needs: ["root", "micromamba"],
     minutes: 23,
-    gate: true,
     tests: long("job-shapes"),
   },
   {
@@ -403,11 +398,10 @@ export const LONG_SUITES = [
     name: "controller",
     purpose:
       "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
-      "release, ranks, a failover, the status line without a leader, and a token that lacks `service:read`.",
-    needs: ["root", "micromamba"],
-    minutes: 20,
+      "release, ranks, a failover, and the status line without a leader.",
+    minutes: 10,
     gate: true,
-    tests: long("controller", "hidden-services"),
+    tests: long("controller"),
   },
   {
     name: "own-failures",

@@ -4,7 +4,6 @@ import "./node-version.mjs";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from "node:fs";
-import { constants, setPriority } from "node:os";
 import { join, relative } from "node:path";
 import { parseArgs } from "node:util";
 import { root, SIGNALS } from "./children.mjs";
@@ -89,7 +88,7 @@ async function run(suites, options) {
       for (const child of children) child.kill(signal);
     });
 
-  // Otherwise all lanes would build the same files at once.
+  // Otherwise both lanes would build the same files at once.
   for (const setUp of [["scripts/setup.mjs", "--tests"], ["scripts/jest/setup-agents.mjs"]]) {
     const hasSucceeded = await runScript(setUp, directory, { IBRL_AGENTS_PINNED: "1" }, "inherit");
     if (isInterrupted) return [];
@@ -110,11 +109,11 @@ async function run(suites, options) {
   return finished;
 }
 
-async function runSuite({ name, tests, command, env, isBusy }, directory) {
+async function runSuite({ name, tests, command, env }, directory) {
   const logFile = join(RESULTS, `${name}-${new Date().toISOString().slice(0, 19).replaceAll(":", "")}.log`);
   console.log(`Started ${name}. Its output goes to ${relative(process.cwd(), logFile)}.`);
   const [startedAtMs, endMeasurement, log] = [performance.now(), measurePressure(), openSync(logFile, "w")];
-  const passed = await runScript(command ?? [...TEST_COMMAND, ...tests], directory, env, log, isBusy);
+  const passed = await runScript(command ?? [...TEST_COMMAND, ...tests], directory, env, log);
   closeSync(log);
   const minutes = (performance.now() - startedAtMs) / MINUTE_MS;
   const outcome = isInterrupted ? "was interrupted" : passed ? "passed" : "failed";
@@ -122,14 +121,13 @@ async function runSuite({ name, tests, command, env, isBusy }, directory) {
   return { passed, minutes, pressure: endMeasurement() };
 }
 
-/** Resolves with true if the script succeeds. A busy script gets only the CPU time that the labs beside it leave. */
-async function runScript(args, cwd, env, output, isBusy = false) {
+/** Resolves with true if the script succeeds. */
+async function runScript(args, cwd, env, output) {
   const child = spawn(process.execPath, args, {
     cwd,
     env: { ...process.env, ...env },
     stdio: ["ignore", output, output],
   });
-  if (isBusy) setPriority(child.pid, constants.priority.PRIORITY_LOW);
   children.add(child);
   const [code] = await once(child, "close");
   children.delete(child);

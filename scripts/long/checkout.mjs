@@ -1,5 +1,5 @@
 // Provides the copy of one commit in which the long suites run. In a checkout that somebody edits, a suite would
-// rebuild the bundle under the sidecars of the other lanes.
+// rebuild the bundle under the sidecars of the other lane.
 import { execFileSync } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,7 +1,6 @@
 // Decides which long suites run side by side, and which failures are repeated.
 
-/** A lab mostly waits for timers, so three of them fit on two cores. */
-const LANES = 3;
+const LANES = 2;
 /** A suite ran under pressure if, in its worst minute, some process waited for a CPU for this share of the time. */
 const PRESSURE_RATIO = 0.25;
 
@@ -40,7 +39,7 @@ export async function runSuites(suites, { run, minutesLeft, repeats }) {
 
 /**
  * Puts the longest suites first, so that no lane is left with one at the end. Simulations come last, because they use
- * a whole core, which a lab in another lane would report as a network fault.
+ * a whole core, which a lab in the other lane would report as a network fault.
  */
 export function inOrderOfStart(suites) {
   return suites.toSorted((a, b) => Number(a.isBusy ?? false) - Number(b.isBusy ?? false) || b.minutes - a.minutes);

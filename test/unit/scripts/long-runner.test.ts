@@ -34,9 +34,9 @@ async function startsOf(suites: Suite[], options = {}): Promise<string[]> {
 const suite = (name: string, rest: Partial<Suite> = {}): Suite => ({ name, minutes: 10, ...rest });
 
 describe("runSuites", () => {
-  test("runs three suites at a time, and then those that need the machine alone", async () => {
-    const suites = [suite("lone", { alone: true }), suite("a"), suite("b"), suite("c"), suite("d")];
-    expect(await startsOf(suites)).toEqual(["a", "a+b", "a+b+c", "b+c+d", "lone"]);
+  test("runs two suites at a time, and then those that need the machine alone", async () => {
+    const suites = [suite("lone", { alone: true }), suite("a"), suite("b"), suite("c")];
+    expect(await startsOf(suites)).toEqual(["a", "a+b", "b+c", "lone"]);
     expect(plannedMinutes(suites)).toBe(30);
   });
 
@@ -46,7 +46,7 @@ describe("runSuites", () => {
       suite("calm", { result: { passed: false, pressure: CALM } }),
       suite("unmeasured", { result: { passed: false } }),
     ];
-    const firstAttempts = ["starved", "starved+calm", "starved+calm+unmeasured"];
+    const firstAttempts = ["starved", "starved+calm", "calm+unmeasured"];
     expect(await startsOf(suites)).toEqual([...firstAttempts, "starved"]);
     expect(await startsOf(suites, { repeats: false })).toEqual(firstAttempts);
   });
@@ -58,8 +58,8 @@ describe("runSuites", () => {
   });
 
   test("starts nothing after an interruption", async () => {
-    const later = [suite("b"), suite("c"), suite("d"), suite("lone", { alone: true })];
-    expect(await startsOf([suite("a", { result: "interrupted" }), ...later])).toEqual(["a", "a+b", "a+b+c"]);
+    const suites = [suite("a", { result: "interrupted" }), suite("b"), suite("c"), suite("lone", { alone: true })];
+    expect(await startsOf(suites)).toEqual(["a", "a+b"]);
   });
 });
 
