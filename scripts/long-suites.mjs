@@ -399,6 +399,7 @@ export const LONG_SUITES = [
     purpose:
       "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
       "release, ranks, a failover, and the status line without a leader.",
+    needs: [],
     minutes: 10,
     gate: true,
     tests: long("controller"),
