@@ -131,12 +131,12 @@ async function leaderAllocation(): Promise<string | undefined> {
 
 /**
  * Waits until both jobs are even, which must be within ten minutes, without a failed request, and without a move in the
- * first five.
+ * first five. For the pair, those five count from `pairSinceMs`.
  */
-async function expectRebalancing(sinceMs: number): Promise<void> {
+async function expectRebalancing(sinceMs: number, pairSinceMs = sinceMs): Promise<void> {
   // The outage or the drains still fail requests for a while. IBRL stops nothing in that time, as the ledger will show.
   await sleep(3 * ROUTES_SETTLE_MS);
-  const firstCall = caller.outcomes().length;
+  const [firstCall, countedFromMs] = [caller.outcomes().length, Date.now()];
   const evenAtMs = new Map<Job, number>();
   let [shown, explainedAtMs] = ["", 0];
   while (evenAtMs.size < JOBS.length) {
@@ -162,8 +162,10 @@ async function expectRebalancing(sinceMs: number): Promise<void> {
   expect(failuresSince(firstCall)).toEqual([]);
   expect(caller.outcomes().slice(-100)).toEqual(expect.arrayContaining(JOBS.map(({ name }) => `${name} ok`)));
   expect(await markedServices()).toEqual([]);
+  const firstMoveAtMs = ({ name }: Job) => moves.find(({ jobId }) => jobId === name)?.atMs;
   // A drain ends a few seconds before its command returns.
-  expect(moves[0]?.atMs).toBeGreaterThan(sinceMs + 290_000);
+  expect(firstMoveAtMs(SIX)).toBeGreaterThan(sinceMs + 290_000);
+  expect(firstMoveAtMs(PAIR)).toBeGreaterThan(Math.max(pairSinceMs + 290_000, countedFromMs));
 }
 
 /** Returns those of the services that the controllers' Consul token may write. */
@@ -208,14 +210,17 @@ step("both jobs are even within ten minutes of a zone's return", async () => {
 
 step("both jobs are even within ten minutes of a drain of each client", async () => {
   const firstCall = caller.outcomes().length;
-  for (const node of lab.cluster.nodes.slice(1)) await drain(node);
+  for (const node of lab.cluster.nodes.slice(1, -1)) await drain(node);
+  // The pair cannot use the last client, so its drain does not hold the pair up.
+  const pairSinceMs = Date.now();
+  await drain(lab.node(4));
   const endedAtMs = Date.now();
   await expectZones(PAIR, /^aa$/);
   await expectZones(SIX, /^[ab]{6}$/);
   note(`Nomad's own stops in the drains have failed ${failuresSince(firstCall).length} requests`);
   // Without such failures, the absence of any at IBRL's stops would prove nothing.
   expect(failuresSince(firstCall)).not.toEqual([]);
-  await expectRebalancing(endedAtMs);
+  await expectRebalancing(endedAtMs, pairSinceMs);
 });
 
 step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
