@@ -182,6 +182,14 @@ async function writableServices(services: readonly string[]): Promise<string[]> 
   );
 }
 
+/** Runs the install again, which must restart no sidecar. Returns its output. */
+async function changeSelection(flags: string): Promise<string> {
+  const sidecars = await lab.sidecarIds();
+  const output = await lab.install(flags);
+  expect(await lab.sidecarIds()).toEqual(sidecars);
+  return output;
+}
+
 step("the install selects the running jobs of a namespace", async () => {
   await lab.run("nomad namespace apply shop");
   for (const job of JOBS) await runJob(job);
@@ -224,17 +232,19 @@ step("both jobs are even within ten minutes of a drain of each client", async ()
 });
 
 step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
-  const sidecars = await lab.sidecarIds();
-  await lab.install("--rebalance ''");
+  await changeSelection("--rebalance ''");
   expect(await writableServices([SIX.name])).toEqual([]);
   await drain(lab.node(3));
   await expectZones(SIX, /^[ac]{6}$/);
+  // The drain has replaced that client's sidecar.
+  await eventually(async () => expect(await lab.sidecarIds()).toHaveLength(ZONES.length - 1), MINUTES);
   // The shorter wait keeps the next step brief, in which two leaders wait one after the other.
-  const output = await lab.install(`--rebalance '*' --rebalance-except shop/${PAIR.name} --set nomad-follow-after=1m`);
+  const output = await changeSelection(
+    `--rebalance '*' --rebalance-except shop/${PAIR.name} --set nomad-follow-after=1m`,
+  );
   note(output);
   expect(output.replace(/\s+/g, " ")).toMatch(/1 job is selected.* would move: shop\/six-routed \(a \d, b 0, c \d\)\./);
   expect(await writableServices([SIX.name])).toEqual([SIX.name]);
-  expect(await lab.sidecarIds()).toEqual(sidecars);
 });
 
 step(
