@@ -196,10 +196,7 @@ test(
       const page = await browser.newPage();
       await page.goto(`http://${cluster.nodes[2]?.sidecar?.httpAddr ?? ""}`);
       await page.getByRole("tab", { name: "Workloads" }).click();
-      await eventually(
-        async () => expect(await page.locator(".down li", { hasText: reason }).count()).toBe(3),
-        WITHIN,
-      );
+      await eventually(async () => expect(await page.locator(".down li", { hasText: reason }).count()).toBe(3), WITHIN);
     } finally {
       await browser.close();
     }

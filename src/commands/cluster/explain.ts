@@ -47,7 +47,7 @@ export default class ClusterExplain extends PlainCommand {
     "3f2a6c0e91d84b7795e0c1a2b3d4e5f6 --consul --json",
   );
   static override args = {
-    decision: Args.string({ description: "Nomad job ID, decision ID, or the ID or name of a workload." }),
+    decision: Args.string({ description: "JOB or NAMESPACE/JOB, a decision ID, or the ID or name of a workload." }),
   };
   static override flags = {
     ...sourceFlags,

@@ -53,7 +53,7 @@ export async function findRankedJob(
     if (error.code === "permission") throw new UsageError(failure);
     return failure;
   }
-  return job ?? `No such Nomad job was found in the namespace ${name.namespace} (--namespace).`;
+  return job ?? `The namespace ${name.namespace} has no such Nomad job. Name a job of another one as NAMESPACE/JOB.`;
 }
 
 function readFromNomad(name: JobName, source: JobSource): Promise<RankedJob | undefined> {

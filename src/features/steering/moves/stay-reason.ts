@@ -46,7 +46,8 @@ const REASONS = {
     "deployment-blocked": ({ groups }: { groups: readonly string[] }) =>
       `The job's deployment cannot end, because Nomad finds no node for the ${groups.length === 1 ? "group" : "groups"} ${someNames(groups)}. ` +
       "`nomad job status JOB` shows why. Make room, or submit the job with a count of 0 there.",
-    "sticky-disk": () => "The group's ephemeral disk is sticky or migrates.",
+    "sticky-disk": () =>
+      "The group's ephemeral disk is sticky or migrates. If its data may be lost, remove those two settings.",
     "sticky-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is sticky.`,
     "per-allocation-volume": ({ volume }: { volume: string }) => `The volume "${volume}" is per allocation.`,
     "single-node-volume": ({ volume }: { volume: string }) => `The volume "${volume}" allows only one node or writer.`,
