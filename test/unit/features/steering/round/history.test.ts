@@ -9,7 +9,7 @@ import { KvStore } from "../../../../harness/kv-store.js";
 
 const EMPTY: Ledger = { notes: [], actions: [] };
 
-function moveAt(atMs: number, more: Partial<LedgerAction> = {}): LedgerAction {
+function moveAt(atMs: number, more: object = {}): LedgerAction {
   const [allocationId, jobId] = [randomUUID(), `job-${atMs % 200}`];
   const reason = `Allocation ${allocationId.slice(0, 8)} of job shop/${jobId}, group web. Its group was not spread out.`;
   const allocation = { allocationId, namespace: "shop", jobId, group: "web" };
