@@ -216,6 +216,11 @@ export function isWellPlaced({ code }: StayReason): boolean {
   return classOf(code) === "wellPlaced";
 }
 
+/** No wait ends such a reason. */
+export function isInJobFile({ code }: StayReason): boolean {
+  return classOf(code) === "jobFile";
+}
+
 export function stayText(reason: StayReason, nowMs: number): string {
   const rows: Record<string, Wording<never>> = REASONS[classOf(reason.code)];
   return (rows[reason.code] as Wording<StayReason>)(reason, nowMs);

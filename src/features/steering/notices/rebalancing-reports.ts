@@ -10,7 +10,7 @@ import { archiveKey } from "../../placement/leader/ledger-key.js";
 import { type Ledger, type LedgerAction, readLedger } from "../ledger.js";
 import { isRebalancing } from "../planner/goals.js";
 import { jobText } from "../moves/move-step.js";
-import { stayText } from "../moves/stay-reason.js";
+import { isInJobFile, stayText } from "../moves/stay-reason.js";
 import type { Stay } from "../moves/stay.js";
 import { withArchive } from "../round/history.js";
 import { readRebalancing, rebalancingKey, type StoredRebalancing } from "./stored-rebalancing.js";
@@ -71,7 +71,8 @@ export class RebalancingReports {
 
     if (isMoving(ledger)) term.movedAtMs = clock.monoMs();
     const quietMs = Math.min(clock.monoMs() - term.movedAtMs, nowMs - (moves.at(-1)?.atMs ?? 0));
-    const isQuiet = isSettled && quietMs >= QUIET_MS[stays.length === 0 ? "noneWaiting" : "otherwise"];
+    const mayStillMove = stays.some(({ reason }) => !isInJobFile(reason));
+    const isQuiet = isSettled && quietMs >= QUIET_MS[mayStillMove ? "otherwise" : "noneWaiting"];
     // A report also covers the jobs whose day ends within the next hour.
     const overdue = waiting.find(
       ({ sinceMs }) => sinceMs + DAY_MS > reportedAtMs + MIN_INTERVAL_MS && sinceMs + DAY_MS <= nowMs,

@@ -8,6 +8,7 @@ import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import {
   followModeOf,
+  isConsidered,
   isSingle,
   NO_POLICY,
   policiesOf,
@@ -73,7 +74,8 @@ function candidatesIn(
   const { group, policy, used } = layout;
   // An unknown client belongs to another Consul datacenter, whose leader would rebalance the group at the same time.
   const isWhole = used.length === live.filter((one) => one.group === groupName).length;
-  const [followMode, rebalanceMode] = [followModeOf(group), isWhole ? rebalanceModeOf(group) : undefined];
+  const followMode = isConsidered(job, group) ? followModeOf(group) : undefined;
+  const rebalanceMode = isWhole ? rebalanceModeOf(group) : undefined;
   const measures = measuresOf(layout);
   const byClient = groupByKey(used, ({ id }) => id);
   const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;

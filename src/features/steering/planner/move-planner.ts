@@ -5,7 +5,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { ClientStanding, MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, isTimeout, type Stay } from "../moves/stay.js";
-import type { StayReason, Verdict } from "../moves/stay-reason.js";
+import { isInJobFile, type StayReason, type Verdict } from "../moves/stay-reason.js";
 import type { ProposedStop } from "../moves/allocation-rules.js";
 import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guard.js";
 import { JobTurns } from "../moves/job-turns.js";
@@ -259,7 +259,6 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     });
     const candidates = await this.#rebalancer.narrow(candidatesOf(observed, usable), observed);
     const waits = this.#waits.update(name, candidates, undecided);
-    if (this.#waits.of(name).length === 0) this.#resting.begin(observed.job, this.#jobs.names.length);
     const waiting = this.#waits.of(name).flatMap(({ candidate }) => (candidate.isDryRun ? candidate : []));
     search.dryRuns = search.dryRuns.map((one) =>
       jobKey(one) === jobKey(name) ? reviewRecord(one, observed, waiting) : one,
@@ -282,6 +281,8 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       search.attempts = withAttempt({ candidate, observed, targets: verdict.targets, attempts: search.attempts });
       return { move, stop: verdict };
     }
+    if (this.#waits.of(name).every(({ reason }) => isInJobFile(reason)))
+      this.#resting.begin(observed.job, this.#jobs.names.length);
     return undefined;
   }
 

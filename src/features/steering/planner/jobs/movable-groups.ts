@@ -70,6 +70,11 @@ export function isConsidered(job: MovableJob, group: MovableGroup): boolean {
   return job.isService && hasOptedIn && (obstacle === undefined || obstacle.code === "must-not-overlap");
 }
 
+/** Such a group never moves, but its owner learns why it stays uneven. */
+function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
+  return job.isService && rebalanceModeOf(group) !== undefined && tieToNode(group) !== undefined;
+}
+
 function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacle | undefined {
   if (text !== undefined && !/^\d+$/.test(text)) return { code: "invalid-min-healthy" };
   const minHealthy = text === undefined ? undefined : Number(text);
@@ -95,7 +100,8 @@ export function movableAllocations(
   const clientsById = new Map(clients.map((client) => [client.id, client]));
   return allocations.flatMap((allocation) => {
     const group = job.groups.get(allocation.group);
-    if (!allocation.isLive || group === undefined || !isConsidered(job, group)) return [];
+    if (!allocation.isLive || group === undefined) return [];
+    if (!isConsidered(job, group) && !isTiedButRebalanced(job, group)) return [];
     const [policy = NO_POLICY] = policiesOf(group);
     const client = clientsById.get(allocation.clientId);
     const rank = client && rankOf(client, policy);

@@ -1,6 +1,6 @@
 /**
- * Lets the leader check even jobs less often, because each check lists the job's allocations. A rest ends early if the job
- * changes, or if a client becomes a possible target, as after an outage or a drain. It does no I/O.
+ * Lets the leader check a job less often while it is even, or its job file keeps it in place, because each check lists its
+ * allocations. A rest ends early if the job changes, or if a client becomes a possible target, as after a drain. It does no I/O.
  */
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import type { Clock } from "../../../../runtime/clock.js";

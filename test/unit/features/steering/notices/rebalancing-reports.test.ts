@@ -16,7 +16,8 @@ const NO_ROOM: StayReason = {
   needs: { cores: 0, cpuMhz: 0, memoryMb: 256 },
   obstacles: ["memory exhausted"],
 };
-const NO_ROOM_TEXT = "The allocation does not fit on node-5: memory exhausted. It needs 256 MB of memory.";
+const NO_ROOM_TEXT =
+  "The allocation does not fit on node-5: memory exhausted. It needs 256 MB of memory. See docs/how-to/troubleshoot.md#make-room.";
 const { signal } = new AbortController();
 
 function waits(jobId: string, reason = NO_ROOM): Stay {
@@ -46,12 +47,12 @@ class Cluster {
   async reportsWithin(minutes: number): Promise<string[][]> {
     const { actions, replacing, consul } = this;
     await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, replacing }));
-    const reports = [];
+    const reports: string[][] = [];
     for (let minute = 0; minute < minutes; minute++) {
       this.#nowMs += MINUTE_MS;
       await this.#leader.round(signal);
       const { report } = (await readRebalancing(consul, "dc1")).rebalancing;
-      if (report?.atMs === this.#nowMs) reports.push(report.lines);
+      if (report?.atMs === this.#nowMs) reports.push([...report.lines]);
     }
     // No move begins in the very millisecond of a report.
     this.#nowMs++;
@@ -104,6 +105,16 @@ describe("RebalancingReports", () => {
         `shop/cart and shop/stock: ${NO_ROOM_TEXT}`,
         "shop/web: An operator has paused all moves.",
       ],
+    ]);
+  });
+
+  test("names a job that its job file keeps uneven, and does not wait for it", async () => {
+    const cluster = await settledCluster();
+    cluster.move("web");
+    cluster.stays = [waits("queue", { code: "sticky-disk" })];
+    expect((await cluster.reportsWithin(1))[0]?.slice(1)).toEqual([
+      "1 job is still uneven.",
+      "shop/queue: The group's ephemeral disk is sticky or migrates.",
     ]);
   });
 

@@ -11,11 +11,11 @@ const EVEN = [1, 2, 21, 22, 41, 42];
 const NODE_OF_GROUP = 1;
 const SIX_OTHER_NODES = [51, 52, 53, 54, 55, 56];
 
-function cluster(jobs: number, onNodes = WITHOUT_ZONE_C) {
+function cluster(jobs: number, onNodes = WITHOUT_ZONE_C, more = {}) {
   const model = new EligibilityModel(3 * NODES_PER_ZONE);
   for (const [index, client] of [...model.clients.values()].entries())
     client.properties = new Map([[ZONE, "abc".charAt(index / NODES_PER_ZONE)]]);
-  const options = { hasMeta: false, group: BY_ZONE, rebalance: "true", fields: { JobModifyIndex: 1 } };
+  const options = { hasMeta: false, group: { ...BY_ZONE, ...more }, rebalance: "true", fields: { JobModifyIndex: 1 } };
   for (let i = 0; i < jobs; i++) model.addJobOnNodes(`job-${i}`, onNodes, { ...options, replacesOnNode: 41 });
   const nomad = model.nomad();
   const lists: string[] = [];
@@ -157,6 +157,27 @@ describe("rebalancing many jobs", () => {
     for (const allocation of model.jobs.get("job-1")!.allocations) allocation.isHealthy = true;
     await model.passSeconds(5);
     expect(model.calls).toHaveLength(4);
+  });
+
+  test.each([
+    { code: "sticky-disk", group: { EphemeralDisk: { Sticky: true } } },
+    { code: "local-data", group: { Volumes: { data: { Type: "host" } } } },
+  ])(
+    "stores $code for 60 uneven groups, stops none, and checks them as rarely as even ones",
+    async ({ code, group }) => {
+      const { model, lists, passMinutes } = cluster(60, WITHOUT_ZONE_C, group);
+      await passMinutes(4);
+      lists.length = 0;
+      await passMinutes(3);
+      expect((await model.ledger()).following?.stays).toHaveLength(60);
+      expect([await model.stayCodes(), model.calls, lists.length]).toEqual([[code], [], 120]);
+    },
+  );
+
+  test("stores no reason for an even group that its data ties down", async () => {
+    const { model, passMinutes } = cluster(1, EVEN, { EphemeralDisk: { Sticky: true } });
+    await passMinutes(1);
+    expect(await model.stayCodes()).toEqual([]);
   });
 
   test("lists the allocations of 100 even jobs 40 times a minute, and of each as soon as a client returns", async () => {
