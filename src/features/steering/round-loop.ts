@@ -55,6 +55,8 @@ type LedgerState = "unknown" | "idle" | "busy";
 const ROUND_INTERVAL_MS = 5_000;
 /** After a call to Nomad, the next round follows this soon to record the result. */
 const CONFIRM_DELAY_MS = 1_000;
+/** A move with a mark takes four rounds. If marks queue up, a second between the rounds would keep them all out of rotation. */
+const WITH_MANY_MARKS = { atLeast: 4, delayMs: 250 };
 const SHUTDOWN_TIMEOUT_MS = 4_000;
 const MAX_REMEMBERED_WARNINGS = 1_000;
 
@@ -203,7 +205,9 @@ export class RoundLoop {
       stillLeads,
       confirmSoon: () => {
         // A refused call is repeated in each round, so it keeps the usual interval.
-        if (this.#refusal === undefined) this.#nextRoundDelayMs = CONFIRM_DELAY_MS;
+        if (this.#refusal !== undefined) return;
+        const hasManyMarks = (ledger.marked?.length ?? 0) >= WITH_MANY_MARKS.atLeast;
+        this.#nextRoundDelayMs = hasManyMarks ? WITH_MANY_MARKS.delayMs : CONFIRM_DELAY_MS;
       },
       failLater: (error) => void (this.#refusal ??= error),
     };
