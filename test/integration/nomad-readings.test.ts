@@ -195,6 +195,22 @@ test("jobsNaming: finds a service that is scaled to zero, without downloading th
   );
 });
 
+test.each(["team/plan", "team/allocations", "team/versions", "team/web"])(
+  "steering: reads the newest version of the job %s, lists its allocations and plans it",
+  async (jobId) => {
+    const { steering } = nomadOf(nodeAt(0));
+    const name = { namespace: "default", jobId };
+    for (const seconds of ["1", "2"])
+      await register(
+        nomadJob(jobId, ["sleep", seconds], { job: { Type: "service" }, group: { Name: "web", Count: 0 } }),
+      );
+    const job = await steering.job(name);
+    expect(job).toMatchObject({ jobId, version: 1 });
+    expect(await steering.allocations(name)).toEqual([]);
+    expect(await steering.planAllocations(job, { group: "web", count: 1 })).toEqual([]);
+  },
+);
+
 test(
   "readLocalNomad: returns no allocations after Nomad's garbage collection",
   async () => {
