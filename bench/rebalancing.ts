@@ -14,7 +14,7 @@ import { seededRandom } from "../test/harness/seeded-random.js";
 import type { ImitatedClient } from "./nomad-load/client.js";
 import { ImitatedCluster } from "./nomad-load/cluster.js";
 import { CONTROLLER_FLAGS, Daemon } from "./nomad-load/daemon.js";
-import { loadJob, serviceJob } from "./nomad-load/jobs.js";
+import { serviceJob } from "./nomad-load/jobs.js";
 import { prepareNamespace, startServers } from "./nomad-load/servers.js";
 import { runBench } from "./report.js";
 
@@ -57,7 +57,7 @@ await runBench({ clients: "6,15,48,150", seed: 1 }, async (flags, signal) => {
     const servers = await startServers(`127.0.0.${i + 1}`, { consul: consul.path, nomad: nomad.path }, run, "binpack");
     const cluster = new ImitatedCluster(servers, running.signal);
     const leader = new Daemon("leader", cluster, run);
-    await fill(cluster, clients, seededRandom(flags.seed + i));
+    await cluster.addLoadedClients(clients, seededRandom(flags.seed + i));
     leaders.push(leader);
     await leader.start(builtProject(), "controller", CONTROLLER_FLAGS);
     const outcomes = await letZoneReturn(cluster);
@@ -92,28 +92,16 @@ await runBench({ clients: "6,15,48,150", seed: 1 }, async (flags, signal) => {
   }
 });
 
-async function fill(cluster: ImitatedCluster, clients: number, random: () => number): Promise<void> {
-  // The first client has no sidecar here, and the jobs do not use it.
-  await cluster.addClients(clients + 1);
-  for (const { name } of cluster.otherClients) await cluster.submit(loadJob(name, 0.02 + 0.78 * random()));
-  await cluster.until("the other work", () => cluster.otherClients.every(({ running }) => running.size > 0));
-  await cluster.startPublishing();
-}
-
 async function letZoneReturn(cluster: ImitatedCluster): Promise<Outcome[]> {
   const { nomad } = cluster.servers;
-  const setEligibility = async (Eligibility: "eligible" | "ineligible") => {
-    for (const { id, zone } of cluster.otherClients)
-      if (zone === "c") await nomad.call(`node/${id}/eligibility`, { NodeID: id, Eligibility });
-  };
   const groups = Object.entries(SHAPES).flatMap(([name, shape], i) =>
     shape.counts.map((count, j) => ({ id: `job-${i}-${j}`, name, shape, count })),
   );
   const all = groups.reduce((sum, { count }) => sum + count, 0);
-  await setEligibility("ineligible");
+  await cluster.setEligibility("c", "ineligible");
   for (const { id, shape, count } of groups) await cluster.submit(rebalancedJob(id, shape, count));
   await cluster.until("healthy jobs", () => cluster.countHealthy("service") === all);
-  await setEligibility("eligible");
+  await cluster.setEligibility("c", "eligible");
 
   let restsAtMs = performance.now() + FIRST_MOVE_AFTER_MS + AT_REST_AFTER_MS;
   await cluster.until("the last move", () => {

@@ -4,7 +4,7 @@ import { forEachConcurrently } from "../../src/base/for-each-concurrently.js";
 import { waitFor } from "../../src/dev/agents/readiness.js";
 import { type Allocation, ImitatedClient } from "./client.js";
 import type { Imitations } from "./counting-proxy.js";
-import { batchJob, type JobKind } from "./jobs.js";
+import { batchJob, type JobKind, loadJob } from "./jobs.js";
 import { connectRpc, type NomadRpc } from "../../test/harness/nomad-rpc.js";
 import { pinKey, publishRecords } from "./records.js";
 import type { ServerName, Servers } from "./servers.js";
@@ -44,6 +44,19 @@ export class ImitatedCluster {
     );
     for (const client of added) this.#clients.set(client.id, client);
     await forEachConcurrently(added, RPC_CONNECTIONS, (client) => client.join());
+  }
+
+  /** Adds publishing clients that other work fills to between 2 and 80 %. The first client stays without a sidecar and jobs. */
+  async addLoadedClients(count: number, random: () => number): Promise<void> {
+    await this.addClients(count + 1);
+    for (const { name } of this.otherClients) await this.submit(loadJob(name, 0.02 + 0.78 * random()));
+    await this.until("the other work", () => this.otherClients.every(({ running }) => running.size > 0));
+    await this.startPublishing();
+  }
+
+  async setEligibility(zone: string, Eligibility: "eligible" | "ineligible"): Promise<void> {
+    for (const { id } of this.otherClients.filter((client) => client.zone === zone))
+      await this.servers.nomad.call(`node/${id}/eligibility`, { NodeID: id, Eligibility });
   }
 
   /** Publishes the records of all imitated sidecars, and then renews them in turns. */
