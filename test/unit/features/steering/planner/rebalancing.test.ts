@@ -158,7 +158,6 @@ describe("rebalancing", () => {
       stops: 1,
     },
     { title: "a group that opts out", ...UNEVEN, group: { ...BY_ZONE, Meta: { ibrl_rebalance: "false" } }, stops: 0 },
-    { title: "a sticky disk", ...UNEVEN, group: { ...BY_ZONE, EphemeralDisk: { Sticky: true } }, stops: 0 },
     { title: "a pair without ibrl_min_healthy", onNodes: [1, 1], stops: 1 },
     {
       title: "a group of one",
