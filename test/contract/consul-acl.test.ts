@@ -5,7 +5,9 @@ import { randomUUID } from "node:crypto";
 import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
+import { NEVER_MARKED_SERVICES } from "../../src/agents/consul/marks.js";
 import { usageKey } from "../../src/beacon/proofs/usage-record.js";
+import { lookUpInstances } from "../../src/features/placement/targets/look-up.js";
 import { TrafficReportPublisher } from "../../src/features/traffic/reports/traffic-report-publisher.js";
 import { readRosterIfAllowed, rosterKey } from "../../src/sidecar/view/roster.js";
 import { runCli } from "../harness/built-cli.js";
@@ -26,12 +28,16 @@ describe("connectConsul with ACLs on a real agent", () => {
   }, AGENT_START_TIMEOUT_MS);
   afterAll(() => one?.stop(), 60_000);
 
-  /** Creates a token with these ACL rules and returns its secret. */
-  async function tokenWith(rules: string): Promise<string> {
+  /** Creates a token with one policy for each set of ACL rules, and returns its secret. */
+  async function tokenWith(...policies: string[]): Promise<string> {
     const access = ["-http-addr", one.agent.httpAddr, "-token", MANAGEMENT];
-    const name = `policy-${(serial += 1)}`;
-    await one.consul("acl", "policy", "create", ...access, "-name", name, "-rules", rules);
-    const made = await one.consul("acl", "token", "create", ...access, "-policy-name", name, "-format", "json");
+    const flags: string[] = [];
+    for (const rules of policies) {
+      const name = `policy-${(serial += 1)}`;
+      await one.consul("acl", "policy", "create", ...access, "-name", name, "-rules", rules);
+      flags.push("-policy-name", name);
+    }
+    const made = await one.consul("acl", "token", "create", ...access, ...flags, "-format", "json");
     return (JSON.parse(made) as { SecretID: string }).SecretID;
   }
 
@@ -87,11 +93,16 @@ describe("connectConsul with ACLs on a real agent", () => {
 
   describe("marks", () => {
     const NODE = "marked-node";
-    const WRITE_SERVICES = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "write" }';
-    const connectMarker = async (rules: string) => one.connect({ CONSUL_HTTP_TOKEN: await tokenWith(rules) });
+    const connectMarker = async (policies = [policyOf("controller"), policyOf("rebalance")]) =>
+      one.connect({ CONSUL_HTTP_TOKEN: await tokenWith(...policies) });
 
     const request = (path: string, init: RequestInit = {}) =>
       fetch(`http://${one.agent.httpAddr}${path}`, { headers: { "X-Consul-Token": MANAGEMENT }, ...init });
+
+    afterAll(async () => {
+      await request("/v1/catalog/deregister", { method: "PUT", body: JSON.stringify({ Node: NODE }) });
+      expect((await connectWith(MANAGEMENT).nodes()).value).toMatchObject([{ node: "contract-1" }]);
+    });
 
     /** The node has no agent, which could remove a mark during the test. */
     async function register(name: string, more: object = {}): Promise<void> {
@@ -99,28 +110,54 @@ describe("connectConsul with ACLs on a real agent", () => {
       expect((await request("/v1/catalog/register", { method: "PUT", body })).status).toBe(200);
     }
 
-    async function isInRotation(name: string): Promise<boolean> {
-      const response = await request(`/v1/health/service/${name}?passing`);
+    /** With `connect`, the lookup is that of a caller in the mesh, and finds the service's proxies. */
+    async function isInRotation(name: string, kind: "service" | "connect" = "service"): Promise<boolean> {
+      const response = await request(`/v1/health/${kind}/${name}?passing`);
       return ((await response.json()) as unknown[]).length > 0;
     }
 
-    it("takes instances out of rotation and puts them back, and hides that only from IBRL's own lookup", async () => {
-      const api = await connectMarker(WRITE_SERVICES);
-      const names = ["web", "web-sidecar-proxy"];
-      for (const name of names) await register(name);
-      expect(await api.mayMark()).toBe(true);
-      await api.addMarks(NODE, names);
-      expect(await Promise.all(names.map(isInRotation))).toEqual([false, false]);
-      expect(await api.nodeChecks(NODE)).toMatchObject(names.map((serviceId) => ({ serviceId, isMark: true })));
-      expect((await api.serviceInstances("web")).value).toMatchObject([{ checks: [] }]);
+    it("takes an instance and its Connect proxy out of rotation, and puts them back", async () => {
+      const api = await connectMarker();
+      const PROXY = "web-sidecar-proxy";
+      const ids = ["web", PROXY];
+      const rotation = () => Promise.all([isInRotation("web"), isInRotation("web", "connect")]);
+      await register("web");
+      const Proxy = { DestinationServiceName: "web", DestinationServiceID: "web" };
+      await register(PROXY, { Service: { ID: PROXY, Service: PROXY, Kind: "connect-proxy", Port: 21_000, Proxy } });
+      expect([await api.mayMark(), await rotation()]).toEqual([true, [true, true]]);
+      await api.addMarks(NODE, ids);
+      expect(await rotation()).toEqual([false, false]);
+      expect(await api.nodeChecks(NODE)).toMatchObject(ids.map((serviceId) => ({ serviceId, isMark: true })));
       const marks = await api.marks();
-      expect(marks).toEqual(names.map((serviceId) => ({ node: NODE, serviceId })));
+      expect(marks).toEqual(ids.map((serviceId) => ({ node: NODE, serviceId })));
       for (const mark of [...marks, ...marks]) await api.removeMark(mark);
-      expect(await Promise.all(names.map(isInRotation))).toEqual([true, true]);
+      expect(await rotation()).toEqual([true, true]);
+      expect(await api.nodeEntry(NODE)).toMatchObject({ address: "127.0.0.9" });
+    });
+
+    it("does not change what a policy knows of its target, so that a mark starts no failover", async () => {
+      const consul = await connectMarker();
+      const lookUp = async () => (await lookUpInstances({ consul }, ["db"])).get("db");
+      await register("db");
+      const before = await lookUp();
+      expect(before).toMatchObject([{ node: NODE, unusable: undefined }]);
+      await consul.addMarks(NODE, ["db"]);
+      expect([await isInRotation("db"), await lookUp()]).toEqual([false, before]);
+      await consul.removeMark({ node: NODE, serviceId: "db" });
+    });
+
+    it("loses a mark together with its service, and then has nothing to remove", async () => {
+      const api = await connectMarker();
+      await register("cart");
+      await api.addMarks(NODE, ["cart"]);
+      const body = JSON.stringify({ Node: NODE, ServiceID: "cart" });
+      await request("/v1/catalog/deregister", { method: "PUT", body });
+      expect(await api.marks()).toEqual([]);
+      await api.removeMark({ node: NODE, serviceId: "cart" });
     });
 
     it("does not take an operator's maintenance check for a mark", async () => {
-      const api = await connectMarker(WRITE_SERVICES);
+      const api = await connectMarker();
       const Check = {
         CheckID: "_service_maintenance:cache",
         Name: "Maintenance",
@@ -132,16 +169,20 @@ describe("connectConsul with ACLs on a real agent", () => {
       expect((await api.serviceInstances("cache")).value).toMatchObject([{ checks: [{ status: "maintenance" }] }]);
     });
 
-    it("marks no service if one of them is gone, or if the token may not write it", async () => {
-      const api = await connectMarker(`${WRITE_SERVICES} service "vault" { policy = "read" }`);
-      for (const name of ["shop", "vault"]) await register(name);
+    it("marks no service if one of them is gone, or is one that the cluster depends on", async () => {
+      const api = await connectMarker();
+      for (const name of ["shop", ...NEVER_MARKED_SERVICES]) await register(name);
       await expect(api.addMarks(NODE, ["shop", "gone"])).rejects.toThrow("Unknown service ID");
-      await expect(api.addMarks(NODE, ["shop", "vault"])).rejects.toMatchObject({ code: "permission" });
+      for (const name of NEVER_MARKED_SERVICES)
+        await expect(api.addMarks(NODE, ["shop", name])).rejects.toMatchObject({ code: "permission" });
       expect(await api.marks()).toEqual([]);
     });
 
-    it("says that a token may not mark if it may only read the services", async () => {
-      expect(await (await connectMarker('service_prefix "" { policy = "read" }')).mayMark()).toBe(false);
+    it("refuses a controller that lacks the role rebalance", async () => {
+      const api = await connectMarker([policyOf("controller")]);
+      await register("mail");
+      expect(await api.mayMark()).toBe(false);
+      await expect(api.addMarks(NODE, ["mail"])).rejects.toMatchObject({ code: "permission" });
     });
   });
 
