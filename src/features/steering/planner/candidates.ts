@@ -79,7 +79,7 @@ function candidatesIn(
   const measures = measuresOf(layout);
   const byClient = groupByKey(used, ({ id }) => id);
   const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
-  return members.flatMap((ranked) => {
+  const shortfallsOf = (ranked: RankedAllocation) => {
     const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
     return measures.flatMap((measure) => {
       const { goal } = measure;
@@ -90,10 +90,19 @@ function candidatesIn(
       const choice = mode && choose(ranked, measure, gaining, { ...observed, countOn, usable, scope });
       if (choice === undefined) return [];
       const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
-      const candidate = { ...ranked, goal, isDryRun: mode === DRY_RUN, choice };
-      return { candidate, change, crowd: countOn(ranked.client) };
+      return { goal, isDryRun: mode === DRY_RUN, choice, change };
     });
-  });
+  };
+  // All allocations on one client have the same choices, and finding them takes most of a large group's check.
+  const onePerClient = new Map(members.map((ranked) => [ranked.client, ranked]));
+  const shortfalls = new Map([...onePerClient].map(([client, ranked]) => [client, shortfallsOf(ranked)]));
+  return members.flatMap((ranked) =>
+    (shortfalls.get(ranked.client) ?? []).map(({ change, ...shortfall }) => ({
+      candidate: { ...ranked, ...shortfall },
+      change,
+      crowd: countOn(ranked.client),
+    })),
+  );
 }
 
 /** Returns undefined if the job has no such group. */
