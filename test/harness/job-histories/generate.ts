@@ -104,12 +104,15 @@ export function generateHistory(seed: number, rounds: number): JobHistory {
   const isLucky = random() < 1 / 3;
   // Nobody learns that a system job hangs on an old client, which does not judge its health.
   const outcomes = (isLucky ? GOOD_OUTCOMES : OUTCOMES).filter((one) => !shape.hasOldClient || one !== "hangs");
+  // Without a deployment, a release that works only on its first client looks like a good one (see systemState).
+  const hasNoJudge = shape.hasOldClient && shape.maxParallel > 0;
+  const judgeable = outcomes.map((one) => (hasNoJudge && one === "crashes on most clients" ? "crashes" : one));
   const events: HistoryEvent[] = [];
   while (events.length < rounds) {
     const hasUpdate = events.some((event) => typeof event === "object");
     const hasDrain = events.some((event) => typeof event === "string" && event.startsWith("drain"));
     const draw = random();
-    if (draw < (hasUpdate ? 0.2 : 0.75)) events.push({ update: pick(outcomes, random) });
+    if (draw < (hasUpdate ? 0.2 : 0.75)) events.push({ update: pick(judgeable, random) });
     else if (hasUpdate && draw < 0.7) events.push(pick(isLucky ? IN_GOOD_UPDATE : IN_ANY_UPDATE, random));
     else events.push(pick(hasDrain ? [...CHORES, ...AFTER_DRAIN, ...AFTER_DRAIN] : CHORES, random));
   }

@@ -106,6 +106,9 @@ export function lacksCanary(canaryGroups: readonly string[], allocations: readon
 /**
  * Each evaluation of a system job replaces more allocations, also if its deployment is paused or has failed. It stops
  * the old one before it tests whether the new one fits.
+ *
+ * Beside an old client, Nomad stops after the first allocations, so a version that works only there passes for a good
+ * one, and our writes spread it. The alternative is to hold all clients after every good update in such a cluster.
  */
 function systemState(update: JobUpdate, exposed: readonly Allocation[], oldClients: ReadonlySet<string>): UpdateState {
   const { version, deployment, allocations } = update;
