@@ -85,7 +85,9 @@ export function balanceNote({ balance, unmetSpread = "the zones", policies }: Ra
   const notes: Partial<Record<Balance, string>> = {
     "missing-label": `${spread} has no effect on clients that lack this attribute. Correct its name, or set it on each client.`,
     conflict: `${spread} is not met, and any move toward it would go against another spread. Remove one of the two, or add clients.`,
-    restricted: `${spread} is not met, but an affinity or constraint of the job is against any move toward it.`,
+    restricted:
+      `${spread} is not met, but an affinity or constraint of the job is against any move toward it. ` +
+      "An affinity with an operator such as regexp counts as against, because IBRL does not evaluate it.",
     "nowhere-to-spread": `${spread} needs clients in another place. Check that these are ready and eligible, and that the job may use them.`,
     "one-zone": `All allocations run in one zone, which is a single point of failure. If that is not intended, ${zoneSpread}.`,
   };
