@@ -1,9 +1,11 @@
 #!/usr/bin/env node
 // The entry point of `hypercore`. It is CommonJS and avoids recent syntax, so that an old Node.js gets as far as the
 // version check. src/cli/program.ts does the rest.
-const REQUIRED = "20.19.0"; // A test compares this with `engines` in package.json.
+const REQUIRED = "26.0.0"; // A test compares this with `engines` in package.json.
+// Clients and the Debian package run this file with the older Node.js of src/cli/install/node-js.ts.
+const PACKED_MAJOR = 24;
 
-if (isOlder(process.versions.node, REQUIRED)) {
+if (parseInt(process.versions.node, 10) < PACKED_MAJOR) {
   fail(
     `hypercore needs Node.js ${REQUIRED} or newer and is run by ${process.version} (${process.execPath}).\n` +
       "Install a newer one from https://nodejs.org, or put it first in PATH.",
@@ -50,13 +52,13 @@ function repairEnvironment(env) {
 }
 
 /**
- * Node.js 22.8 and newer can cache compiled code. The default directory is in /tmp, where another user could plant
+ * Node.js caches compiled code in /tmp by default, where another user could plant
  * code, so ours is in the home directory. Under sudo that can belong to another user, and then there is no cache.
  * @param {NodeJS.ProcessEnv} env
  */
 function useCompileCache({ HOME = "", XDG_CACHE_HOME }) {
   const { enableCompileCache } = require("node:module");
-  if (enableCompileCache && isOwnedByUser(XDG_CACHE_HOME || HOME))
+  if (isOwnedByUser(XDG_CACHE_HOME || HOME))
     enableCompileCache(`${XDG_CACHE_HOME || `${HOME}/.cache`}/hypercore/compile-cache`);
 }
 
@@ -67,17 +69,6 @@ function isOwnedByUser(path) {
   } catch {
     return false;
   }
-}
-
-/**
- * @param {string} version
- * @param {string} required
- */
-function isOlder(version, required) {
-  const actual = version.split(".").map(Number);
-  const minimum = required.split(".").map(Number);
-  const index = minimum.findIndex((part, i) => part !== actual[i]);
-  return index !== -1 && actual[index] < minimum[index];
 }
 
 /** @param {string} message */

@@ -17,7 +17,7 @@ export const outputOf = (file) => join(OUTPUT, relative(root, isCompiled(file) ?
 export const transformOptions = (file) => ({
   loader: "ts",
   format: file.endsWith(".cts") ? "cjs" : "esm",
-  target: "node20.19",
+  target: "node26",
   sourcefile: file,
   sourcesContent: false,
   tsconfigRaw,

@@ -21,7 +21,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: "24"
+          node-version: "26"
       - name: Check that the tag is the package's version, and has release notes
         run: |
           version=$(jq -r .version package.json)

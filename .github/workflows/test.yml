@@ -10,14 +10,9 @@ permissions:
 
 jobs:
   test:
-    name: Node.js ${{ matrix.node }}
+    name: Unit tests and main scenarios
     runs-on: ubuntu-24.04
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        # The oldest version that package.json allows, and each later LTS line.
-        node: ["20.19", "22", "24", "26"]
     env:
       # Download HashiCorp's release archives of Consul and Nomad, because building them with Go takes minutes.
       IBRL_AGENTS: cache,release,go
@@ -25,7 +20,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: "26"
           cache: npm
       - run: npm ci
       - run: npm run test:setup

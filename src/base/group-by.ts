@@ -3,13 +3,7 @@ export function groupBy<T>(items: readonly T[], keyOf: (item: T) => unknown): [T
   return [...groupByKey(items, keyOf).values()];
 }
 
+/** `Map.groupBy`, whose type does not say that no group is empty. */
 export function groupByKey<T, K>(items: readonly T[], keyOf: (item: T) => K): Map<K, [T, ...T[]]> {
-  const groups = new Map<K, [T, ...T[]]>();
-  for (const item of items) {
-    const key = keyOf(item);
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [item]);
-    else group.push(item);
-  }
-  return groups;
+  return Map.groupBy(items, keyOf) as Map<K, [T, ...T[]]>;
 }

@@ -1,6 +1,6 @@
 /**
- * Replaces `AbortSignal.any`, which the linter forbids. On Node 20 that function leaves an entry on the parent signal
- * for each child, which leaks megabytes per day in a loop.
+ * Replaces `AbortSignal.any`, which the linter forbids. The parent keeps each such signal that has a listener alive,
+ * which leaks megabytes per day in a loop.
  */
 
 import { setMaxListeners } from "node:events";

@@ -3,7 +3,6 @@
  */
 import { spawn, spawnSync } from "node:child_process";
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import module from "node:module";
 import { join } from "node:path";
 import { builtProject, finished, type Finished, plainEnvironment } from "../harness/built-cli.js";
 import { testUnless } from "../harness/needs.js";
@@ -43,14 +42,12 @@ beforeAll(async () => {
   normalOutput = await runCommands(home("usual"));
 }, TIMEOUT_MS);
 
-const hasCompileCache = "enableCompileCache" in module;
-const withCompileCache = testUnless(hasCompileCache ? null : "needs the compile cache of Node.js 22.8");
 const compileCache = home("usual/.cache/hypercore/compile-cache");
 
 test("hypercore: works with a normal home directory, and keeps only the compile cache there", () => {
   expect(normalOutput.map(({ code }) => code)).toEqual([1, 0, 0]);
   expect(normalOutput[0]?.stderr).toContain("no sidecar answers");
-  expect(readdirSync(home("usual"))).toEqual(hasCompileCache ? [".cache"] : []);
+  expect(readdirSync(home("usual"))).toEqual([".cache"]);
 });
 
 test(
@@ -68,11 +65,11 @@ test(
   TIMEOUT_MS,
 );
 
-withCompileCache("hypercore: keeps a separate compile cache for each Node.js version", () => {
+test("hypercore: keeps a separate compile cache for each Node.js version", () => {
   expect(readdirSync(compileCache)).toEqual([expect.stringContaining(`${process.version}-`)]);
 });
 
-withCompileCache(
+test(
   "hypercore: prints the same output with a damaged compile cache",
   async () => {
     const directory = join(compileCache, readdirSync(compileCache)[0] ?? "");

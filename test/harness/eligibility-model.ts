@@ -222,7 +222,9 @@ export class EligibilityModel {
       pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
-      onRound: (error) => void (error !== undefined && this.errors.push(error)),
+      onRound: (error) => {
+        if (error !== undefined) this.errors.push(error);
+      },
       leads: () => (this.#leader === self ? "dc1" : undefined),
       stillLeads: async () => this.#leader === self,
       conditions: async () => (this.answers.view ? new Map(this.hosts) : undefined),

@@ -499,7 +499,9 @@ test.each<[string, () => Promise<void> | void, () => Promise<void> | void]>([
   // One sidecar then has no agent, and the other's agent has lost its only server.
   [
     "is down",
-    async () => void (await node(0).nomad?.stop()),
+    async () => {
+      await node(0).nomad?.stop();
+    },
     async () => (await node(0).nomad?.start(), node(0).nomad?.waitReady()),
   ],
 ])(

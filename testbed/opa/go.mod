@@ -1,6 +1,6 @@
 module testbed
 
-go 1.26.0
+go 1.27
 
 require github.com/open-policy-agent/opa v1.22.2
 

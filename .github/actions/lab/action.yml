@@ -6,11 +6,11 @@ runs:
   steps:
     - uses: actions/setup-node@v5
       with:
-        node-version: "22"
+        node-version: "26"
         package-manager-cache: false
     - uses: actions/setup-go@v6
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache: false
     - uses: mamba-org/setup-micromamba@v2
     - name: Let root read the history, from which the tests build earlier releases

@@ -41,8 +41,9 @@ export function connectConsulAdmin(settings: ConsulSettings) {
     });
   const get = <T>(path: string, result: Field<T>, query = {}) => call({ method: "GET", path }, result, query);
   const put = <T>(path: string, body: unknown, result: Field<T>) => call({ method: "PUT", path, body }, result);
-  const remove = async (path: string, query = {}) =>
-    void (await call({ method: "DELETE", path }, json.anyValue, query));
+  const remove = async (path: string, query = {}) => {
+    await call({ method: "DELETE", path }, json.anyValue, query);
+  };
 
   return {
     close: () => transport.close(),
@@ -75,8 +76,9 @@ export function connectConsulAdmin(settings: ConsulSettings) {
     deleteToken: (accessor: string) => remove(`/acl/token/${accessor}`),
 
     /** Removes a service from the catalog, or the whole node if no service is given. */
-    deregister: async (Node: string, ServiceID?: string) =>
-      void (await put("/catalog/deregister", { Node, ServiceID }, json.anyValue)),
+    deregister: async (Node: string, ServiceID?: string) => {
+      await put("/catalog/deregister", { Node, ServiceID }, json.anyValue);
+    },
     kvDeletePrefix: (prefix: string) =>
       remove(`/kv/${prefix.split("/").map(encodeURIComponent).join("/")}`, { recurse: "true" }),
   };

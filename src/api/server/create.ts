@@ -109,12 +109,13 @@ export function createServers(context: SidecarContext, deps: ServerDeps): Server
     },
     serve: () => grpc.setServing(true),
     grpcPort: (address: string) => grpc.reachableMtlsPort(address),
-    close: async () =>
-      void (await Promise.all([
+    close: async () => {
+      await Promise.all([
         grpc.close(SHUTDOWN_GRACE_MS),
         http.close(SHUTDOWN_GRACE_MS),
         health?.close(SHUTDOWN_GRACE_MS),
-      ])),
+      ]);
+    },
     loops: { "TLS files": (signal) => tls?.run(clock, signal) },
   };
 }

@@ -1,6 +1,6 @@
 /**
  * Re-exports what the project needs from node:http without importing it. An `import` evaluates all exports of that
- * module, and since Node.js 22 its `WebSocket` export loads undici, which takes 12 MB of memory.
+ * module, and its `WebSocket` export loads undici, which takes 12 MB of memory.
  */
 import type http from "node:http";
 

@@ -13,7 +13,10 @@ import { CommandError } from "../command/command-error.js";
 export type NodeArchitecture = keyof typeof NODE_JS.integrity;
 type CacheMode = "--prefer-offline" | "--offline";
 
-/** The newest LTS release that needs only libraries which every host has. */
+/**
+ * The newest LTS release that needs only libraries which every host has. Node.js 26 does not start without libatomic, which
+ * a minimal Debian lacks, and an install cannot add a package to a client.
+ */
 export const NODE_JS = {
   version: "24.24.0",
   integrity: {

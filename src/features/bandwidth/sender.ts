@@ -83,7 +83,7 @@ export class BandwidthSender {
     const deadline = setTimeout(() => socket.destroy(), HANDSHAKE_TIMEOUT_MS);
     socket.on("close", () => clearTimeout(deadline));
     let test: RunningTest | undefined;
-    socket.on("data", (octets) => {
+    socket.on("data", (octets: Buffer) => {
       try {
         for (let rest: Uint8Array = octets; rest.length > 0 && !socket.destroyed;) {
           const next = lines.read(rest);

@@ -83,7 +83,9 @@ export function createIncidents(
   // The lease reports a missing right to write, and the core reports every other problem with the token.
   const logResult = (dependency: string) => {
     const { onResult } = consulHealth.health(dependency);
-    return (error: unknown) => void ((error instanceof ConsulError && error.code === "permission") || onResult(error));
+    return (error: unknown) => {
+      if (!(error instanceof ConsulError && error.code === "permission")) onResult(error);
+    };
   };
   const { webhook } = settings;
   if (webhook?.proxyProblem !== undefined)

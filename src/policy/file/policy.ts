@@ -183,7 +183,9 @@ export function findFieldConflicts(file: FileV2): PolicyProblem[] {
   const problems: PolicyProblem[] = [];
   const { spread, links = [], budget } = file.rules ?? {};
   const { link_weight: linkWeight = 0, spread_weight: spreadWeight = 0, prefer = [], ranges = {} } = file.scoring ?? {};
-  const check = (isWrong: boolean, path: string, message: string) => void (isWrong && problems.push({ path, message }));
+  const check = (isWrong: boolean, path: string, message: string) => {
+    if (isWrong) problems.push({ path, message });
+  };
   for (const [i, tag] of (file.tags ?? []).entries()) {
     const selector = parseAmongTag(tag);
     if (typeof selector === "string") problems.push({ path: `tags[${i}]`, message: selector });

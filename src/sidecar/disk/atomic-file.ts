@@ -211,23 +211,9 @@ export function listDirectory(directory: string): string[] {
 /** Creates the state directory (mode 0700). Throws StateError. */
 export function makeStateDir(path: string): void {
   try {
-    makeDirectory(resolve(path));
+    nodeFs.mkdirSync(resolve(path), { recursive: true, mode: 0o700 });
   } catch (error) {
     throw unwritableError(path, error);
-  }
-}
-
-/** Creates a directory and its parents. Node 20's `recursive` option hangs below a directory such as /proc. */
-function makeDirectory(path: string): void {
-  try {
-    nodeFs.mkdirSync(path, { mode: 0o700 });
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException;
-    if (code === "EEXIST" && nodeFs.statSync(path).isDirectory()) return;
-    const parent = dirname(path);
-    if (code !== "ENOENT" || nodeFs.statSync(parent, { throwIfNoEntry: false }) !== undefined) throw error;
-    makeDirectory(parent);
-    makeDirectory(path);
   }
 }
 

@@ -132,7 +132,9 @@ export class OnDemandProbes {
       if ("isScan" in order) return emit({ scan: await this.#scan({ ...peer, keys }, host, signal) });
       // The number of samples is capped, because anyone on the path can replay a reply.
       let left = 3 * order.count;
-      const onSample = (sample: ProbeSample): void => void ((left -= 1) >= 0 && emit({ sample }));
+      const onSample = (sample: ProbeSample): void => {
+        if ((left -= 1) >= 0) emit({ sample });
+      };
       const { refused, unreachable } = await this.deps.prober.ping(pingOptions(order, host, keys), onSample, signal);
       emit({ end: { refused, ...(unreachable !== undefined && { unreachable }) } });
     } finally {

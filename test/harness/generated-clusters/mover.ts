@@ -84,7 +84,9 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     pause,
     clock,
     logger,
-    onRound: (error) => void (error !== undefined && errors.push(error)),
+    onRound: (error) => {
+      if (error !== undefined) errors.push(error);
+    },
     leads: () => "dc1",
     stillLeads: async () => true,
     conditions: async () =>

@@ -75,14 +75,12 @@ export const PROPERTIES: Record<string, (night: Night) => string[]> = {
         .map(({ until }) => until);
       return hasReturned(last) && (ends.length === 0 || Math.max(last.minute, ...ends) + 35 > story.minutes);
     };
-    return (
-      lastWords(heard)
-        .filter((last) => last.status === "firing" && last.finding.occurrences !== undefined)
-        .filter((last) => !lasting.includes(keyOf(last.finding)) && !isResting(last))
-        // A restore erases an incident. The signed history brings back an honest fault, but not a lie.
-        .filter((last) => !(isOfLiarsLink(last) && isDuring(story.troubles.snapshot, last.minute)))
-        .map(heardText)
-    );
+    return lastWords(heard)
+      .filter((last) => last.status === "firing" && last.finding.occurrences !== undefined)
+      .filter((last) => !lasting.includes(keyOf(last.finding)) && !isResting(last))
+      // A restore erases an incident. The signed history brings back an honest fault, but not a lie.
+      .filter((last) => !(isOfLiarsLink(last) && isDuring(story.troubles.snapshot, last.minute)))
+      .map(heardText);
   },
 
   "nothing is resolved while it lasts": (night) =>

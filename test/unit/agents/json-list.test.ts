@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { JsonListReader } from "../../../src/agents/json-list.js";
 import { ShapeError } from "../../../src/agents/json.js";
 import { anyValue } from "../../../src/base/json/json-fields.js";
@@ -11,13 +11,13 @@ function readInChunks(text: string, chunkBytes: number): unknown[] {
 }
 
 describe("JsonListReader", () => {
-  test("agrees with JSON.parse(), wherever the chunks end", () => {
+  test("agrees with JSON.parse(), wherever the chunks end", async () => {
     const entry = fc.jsonValue({ stringUnit: fc.constantFrom('"', "\\", ",", "[", "]", "{", "}", "é", "😀") });
     const property = fc.property(fc.array(entry), fc.integer({ min: 1, max: 40 }), fc.nat(2), (list, size, indent) => {
       const text = ` ${JSON.stringify(list, null, indent)}\n`;
       expect(readInChunks(text, size)).toEqual(JSON.parse(text));
     });
-    fc.assert(property, { seed: 1, numRuns: 300 });
+    await fc.assert(property, { seed: 1, numRuns: 300 });
   });
 
   test.each(["", "null", "{}", "<html>", "[1,2", '["a]', "[1}", "[{]]", "[1 2]", "[1][2]"])("refuses %j", (text) => {

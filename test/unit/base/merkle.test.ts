@@ -1,6 +1,6 @@
 /** Tests the Merkle trees of RFC 6962, including the vectors that Certificate Transparency's implementations share. */
 import { createHash } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { inclusionProof, verifyInclusion, merkleRoot } from "../../../src/base/merkle.js";
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -35,8 +35,8 @@ describe("merkleRoot", () => {
 const leaves = fc.array(fc.uint8Array({ minLength: 32, maxLength: 32 }), { minLength: 1, maxLength: 70 });
 
 describe("verifyInclusion", () => {
-  test("accepts the proof of every leaf, which has at most log2(count) hashes", () => {
-    fc.assert(
+  test("accepts the proof of every leaf, which has at most log2(count) hashes", async () => {
+    await fc.assert(
       fc.property(leaves, (all) =>
         all.every((leaf, i) => {
           const proof = inclusionProof(all, i);
@@ -50,8 +50,8 @@ describe("verifyInclusion", () => {
     );
   });
 
-  test("rejects a changed leaf, proof or root, and an invalid index", () => {
-    fc.assert(
+  test("rejects a changed leaf, proof or root, and an invalid index", async () => {
+    await fc.assert(
       fc.property(leaves, fc.nat(), fc.nat(), (all, which, bit) => {
         const index = which % all.length;
         const [leaf, proof, root] = [all[index] as Uint8Array, inclusionProof(all, index), merkleRoot(all)];

@@ -1,6 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
+import { NODE_JS } from "../../../src/cli/install/node-js.js";
 import { projectRoot } from "../../../src/runtime/project-root.js";
 
 const entry = join(projectRoot(), "bin/run.js");
@@ -17,17 +18,17 @@ function runAs(version: string) {
 }
 
 test("bin/run.js: names the required version and exits with 1 on an old Node.js", () => {
-  for (const version of ["18.20.8", "20.18.3", "16.0.0"]) {
+  for (const version of ["16.0.0", "20.20.2", "22.22.0"]) {
     const { status, stdout, stderr } = runAs(version);
     expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
     expect(stderr).toMatch(
-      /^hypercore needs Node\.js 20\.19\.0 or newer and is run by v\S+ \(.+\)\.\nInstall a newer one/,
+      /^hypercore needs Node\.js 26\.0\.0 or newer and is run by v\S+ \(.+\)\.\nInstall a newer one/,
     );
   }
 });
 
-test("bin/run.js: accepts Node.js 20.19.0 and newer", () => {
-  for (const version of ["20.19.0", "20.20.1", "22.0.0", "100.1.0"]) {
+test("bin/run.js: accepts the Node.js that clients get, and newer ones", () => {
+  for (const version of [NODE_JS.version, "26.0.0", "100.1.0"]) {
     expect(runAs(version).stderr).not.toContain("needs Node.js");
   }
 });

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Config } from "@oclif/core";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { serializeMergedProofs, mergeProofs } from "../../../src/beacon/proofs/proof-merge.js";
 import { serializeProofFile } from "../../../src/beacon/proofs/proof-file.js";
 import { buildRecordExport } from "../../../src/beacon/quality/reputation-document.js";
@@ -193,7 +193,7 @@ describe("readPolicy", () => {
       });
   });
 
-  test("returns the same policy for every combination of equivalent formattings", () => {
+  test("returns the same policy for every combination of equivalent formattings", async () => {
     const number = fc.oneof(
       fc.nat(1_000),
       fc.integer({ min: 1, max: 999 }).map((n) => n / 1_000),
@@ -211,7 +211,7 @@ describe("readPolicy", () => {
     });
     const spellings = fc.subarray(Object.values(EQUIVALENT_FORMS).slice(5), { maxLength: 4 });
     const encoding = fc.constantFrom(...Object.values(EQUIVALENT_FORMS).slice(0, 5), (text: string) => text);
-    fc.assert(
+    await fc.assert(
       fc.property(policy, spellings, encoding, (content, forms, encode) => {
         const spelled = forms.reduce((text, form) => String(form(text) ?? text).replace("\ufeff", ""), pretty(content));
         const [one, other] = [pretty(content), encode(spelled) ?? ""].map((text) => readPolicy(Buffer.from(text)));

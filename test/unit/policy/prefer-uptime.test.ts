@@ -1,5 +1,5 @@
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DAY_MS } from "../../../src/base/text/time-text.js";
 import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, type Decision } from "../../../src/policy/decide.js";
@@ -57,7 +57,7 @@ describe("the tag ibrl:prefer-uptime", () => {
   test("keeps the order and the ties of nodes with equal histories", () => {
     const offer = fc.record({ priceMicroUsdPerGb: fc.nat(150_000), latencyUs: fc.nat(100_000) });
     return fc.assert(
-      fc.asyncProperty(fc.array(offer, { minLength: 2 }), fc.nat(1_000), async (offers, thousandths) => {
+      fc.property(fc.array(offer, { minLength: 2 }), fc.nat(1_000), async (offers, thousandths) => {
         const placesAt = async (dependabilityPpm: number | undefined) => {
           const candidates = offers.map((one, i) => candidate(i + 1, { dependabilityPpm, ...one }));
           return (await decideOver(candidates, HIGH_TRUST)).all().map(({ node, sharedPlace }) => [node, sharedPlace]);

@@ -1,6 +1,6 @@
 /** Tests the default and the shipped policies on generated markets, from 0 to $0.15/GB and from 0.2 to 100 ms. */
 import { readFileSync } from "node:fs";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { shippedPolicies } from "../../../src/features/placement/packaged-files.js";
 import { decide, decideAmong } from "../../../src/policy/decide.js";
 import { DECISION, shortenRecordToFit } from "../../../src/policy/decision/decision-codec.js";
@@ -49,7 +49,7 @@ describe.each([...POLICIES])("policy %s", (name, spawn) => {
 
   test("keeps its winner among unpriced nodes if a farther node joins at any price", () =>
     fc.assert(
-      fc.asyncProperty(fc.oneof(price, fc.nat(20e6)), fc.integer({ min: 25, max: 100 }), async (microUsd, ms) => {
+      fc.property(fc.oneof(price, fc.nat(20e6)), fc.integer({ min: 25, max: 100 }), async (microUsd, ms) => {
         const metered = { ...offer(microUsd / 1e6, ms), freeCpuPpm: 1e6 };
         expect((await rank(name, [unpriced(1), unpriced(1), metered])).all()[2]?.node).toBe("node-3");
       }),
@@ -73,7 +73,7 @@ describe.each([...POLICIES])("policy %s", (name, spawn) => {
 
   test("counts half the price, but not 1 %", () =>
     fc.assert(
-      fc.asyncProperty(fc.integer({ min: 200, max: 150_000 }), async (microUsd) => {
+      fc.property(fc.integer({ min: 200, max: 150_000 }), async (microUsd) => {
         const against = (ratio: number) => [
           { ...offer(microUsd / 1e6), freeCpuPpm: 1e6 },
           offer((ratio * microUsd) / 1e6),
@@ -86,7 +86,7 @@ describe.each([...POLICIES])("policy %s", (name, spawn) => {
 
   test("keeps its winner if a very dear node joins that is no nearer", () =>
     fc.assert(
-      fc.asyncProperty(market, fc.integer({ min: 1, max: 1_000 }), fc.nat(500), async (offers, usd, moreMs) => {
+      fc.property(market, fc.integer({ min: 1, max: 1_000 }), fc.nat(500), async (offers, usd, moreMs) => {
         const before = await winner(name, offers);
         const dear = { ...offer(usd), latencyUs: (before?.latencyUs ?? 100_000) + 1_000 * moreMs };
         expect(await winner(name, [...offers, dear])).toEqual(before);
@@ -124,7 +124,7 @@ describe.each([...POLICIES])("policy %s", (name, spawn) => {
 test("cost-optimized: never ranks a node before one that costs a fifth less, whatever their other values", () => {
   const any = fc.record({ ...priceAndLatency, queueDepth: fc.nat(200), reputationPpm: fc.nat(1e6) });
   return fc.assert(
-    fc.asyncProperty(fc.array(any), fc.integer({ min: 1, max: 30_000 }), async (offers, fifth) => {
+    fc.property(fc.array(any), fc.integer({ min: 1, max: 30_000 }), async (offers, fifth) => {
       const worst = { priceMicroUsdPerGb: 4 * fifth, latencyUs: 400_000, queueDepth: 200, reputationPpm: 0 };
       const best = { priceMicroUsdPerGb: 5 * fifth, latencyUs: 200, reputationPpm: 1e6 };
       const prices = (await rank("cost-optimized", [...offers, worst, best]))
@@ -140,7 +140,7 @@ test.each(["default", "balanced", "permissive", "high-trust"])(
   "%s: never takes 20 ms more to save a twentieth",
   (name) =>
     fc.assert(
-      fc.asyncProperty(market, price, fc.integer({ min: 1, max: 80 }), async (others, microUsd, ms) => {
+      fc.property(market, price, fc.integer({ min: 1, max: 80 }), async (others, microUsd, ms) => {
         const far = { ...offer((0.95 * microUsd) / 1e6, ms + 20), freeCpuPpm: 1e6 };
         const decision = await rank(name, [offer(microUsd / 1e6, ms), far, ...others]);
         expect(decision.placeOf("node-1")).toBeLessThan(decision.placeOf("node-2") ?? 0);
@@ -151,7 +151,7 @@ test.each(["default", "balanced", "permissive", "high-trust"])(
 
 test("low-latency: takes less than 3 ms more at any price", () =>
   fc.assert(
-    fc.asyncProperty(price, price, fc.integer({ min: 1, max: 27 }), async (near, far, ms) => {
+    fc.property(price, price, fc.integer({ min: 1, max: 27 }), async (near, far, ms) => {
       expect((await winner("low-latency", [offer(near / 1e6, ms), offer(far / 1e6, ms + 3)]))?.node).toBe("node-1");
     }),
     SEEDED,

@@ -38,8 +38,9 @@ export const DETECTION_LAG_MS = DETECTION_SPREAD_MS / 2;
 
 export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labelsOf"]): Network {
   const linksByNode = new Map<string, ReportedLink[]>();
-  const add = (node: string, link: ReportedLink): void =>
-    void (linksByNode.get(node)?.push(link) ?? linksByNode.set(node, [link]));
+  const add = (node: string, link: ReportedLink): void => {
+    if (linksByNode.get(node)?.push(link) === undefined) linksByNode.set(node, [link]);
+  };
   for (const link of links) {
     add(link.a.name, link);
     add(link.b.name, link);

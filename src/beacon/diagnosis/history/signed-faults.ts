@@ -88,8 +88,9 @@ export function signedFaultsOf(
 /** Groups the state's faults by peer name, with the most recently begun fault first. */
 export function faultsByPeer({ links = [], otherFaults = [] }: NodeState): Map<string, LinkFault[]> {
   const byPeer = new Map<string, LinkFault[]>();
-  const add = (peer: string, fault: LinkFault): void =>
-    void (byPeer.get(peer)?.push(fault) ?? byPeer.set(peer, [fault]));
+  const add = (peer: string, fault: LinkFault): void => {
+    if (byPeer.get(peer)?.push(fault) === undefined) byPeer.set(peer, [fault]);
+  };
   for (const { peer, faults = [] } of links) for (const fault of faults) add(peer, fault);
   for (const { peer, fault } of otherFaults) add(peer, fault);
   for (const faults of byPeer.values()) faults.sort((a, b) => b.sinceMs - a.sinceMs);

@@ -236,7 +236,10 @@ export class LinkEstimator {
   }
 
   #confirm(hasFailed: boolean, isFast: boolean, atMs: number, count: () => void): void {
-    if (hasFailed) return void (this.isSilent || atMs < this.#silentUntilMs || this.#unconfirmed.push(count));
+    if (hasFailed) {
+      if (!this.isSilent && atMs >= this.#silentUntilMs) this.#unconfirmed.push(count);
+      return;
+    }
     const replied = this.#repliedAtMs;
     if (this.isSilent) {
       this.#unconfirmed = [];

@@ -93,7 +93,12 @@ export class StampNetwork implements ScanNetwork {
     shared.users += 1;
     const socket = await shared.opening;
     shared.port ??= socket.endpoint.port;
-    const flow: ScanFlow = { port: shared.port, close: () => void (this.#flows.delete(flow) && release(shared)) };
+    const flow: ScanFlow = {
+      port: shared.port,
+      close: () => {
+        if (this.#flows.delete(flow)) release(shared);
+      },
+    };
     this.#flows.set(flow, { shared, socket });
     if (this.#isClosed) flow.close();
     return flow;

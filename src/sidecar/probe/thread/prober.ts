@@ -183,7 +183,7 @@ export class Prober {
         else failure = error;
       }
     });
-    worker.on("error", (error) => (failure = error));
+    worker.on("error", (error: Error) => (failure = error));
     worker.on("exit", (code) => {
       const wasActive = this.#state.name === "active";
       this.#state = { name: "stopped" };

@@ -57,7 +57,12 @@ export function eventFeed(
       if (gap) handle(onGap);
       for (const event of choose(fresh.filter((each) => each.name === name))) handle(() => onEvent(event));
     },
-    { backoff, onResult: (error) => void (error === undefined || onError(error)) },
+    {
+      backoff,
+      onResult: (error) => {
+        if (error !== undefined) onError(error);
+      },
+    },
   );
 }
 

@@ -4,7 +4,7 @@
  */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { connectNomad } from "../../../../src/agents/nomad/connect.js";
 import { nomadSettingsFrom } from "../../../../src/agents/nomad/settings.js";
 import { displayAddress } from "../../../../src/agents/settings.js";
@@ -81,12 +81,12 @@ describe("nomadSettingsFrom", () => {
     expect(error.message).not.toContain("hunter2");
   });
 
-  test("returns settings or throws a SettingsError for any values", () => {
+  test("returns settings or throws a SettingsError for any values", async () => {
     const names = ["NOMAD_ADDR", "NOMAD_TOKEN", "NOMAD_SKIP_VERIFY", "NOMAD_CLIENT_CERT", "NOMAD_CLIENT_KEY"] as const;
     const env = fc.record(Object.fromEntries(names.map((n) => [n, fc.oneof(fc.string(), fc.webUrl())])), {
       requiredKeys: [],
     });
-    fc.assert(
+    await fc.assert(
       fc.property(env, (values) => {
         try {
           expect(displayAddress(nomadSettingsFrom(values).address)).not.toBe("");

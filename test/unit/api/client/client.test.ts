@@ -25,7 +25,9 @@ const few: NodeView[] = [
 ];
 const { List, Workloads } = ClusterServiceDefinition;
 const open: { close(): unknown }[] = [];
-afterEach(async () => void (await Promise.all(open.splice(0).map((server) => server.close()))));
+afterEach(async () => {
+  await Promise.all(open.splice(0).map((server) => server.close()));
+});
 
 async function listening(server: Server, port = 0): Promise<string> {
   await new Promise<void>((resolve, reject) => server.once("error", reject).listen(port, "127.0.0.1", resolve));
@@ -121,7 +123,7 @@ describe("callSidecar with a wrong or misbehaving server", () => {
   const message = List.responseSerialize({ states: [{ trust: "no-sidecar" }] });
   const valid = Buffer.concat([Buffer.from([0, 0, 0, 0, message.length]), message]);
   const http2Server = (onStream: (stream: ServerHttp2Stream) => void, options = {}) =>
-    createHttp2Server(options).on("stream", (stream) => onStream(stream.on("error", () => {})));
+    createHttp2Server(options).on("stream", (stream: ServerHttp2Stream) => onStream(stream.on("error", () => {})));
   const responding = (body: Buffer, trailers: Record<string, string> = { "grpc-status": "0" }, options = {}) =>
     http2Server((stream) => {
       stream.respond({ ":status": 200, "content-type": "application/grpc" }, { waitForTrailers: true });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { JsonError, readJson } from "../../../../src/base/json/read-json.js";
 
 const utf16 = (text: string, mark = "\ufeff") => Buffer.from(mark + text, "utf16le");
@@ -11,8 +11,8 @@ const fault = (text: string | Uint8Array): string => {
 };
 
 describe("readJson", () => {
-  test("reads any value in UTF-8, with a byte order mark, in UTF-16 and with CRLF", () => {
-    fc.assert(
+  test("reads any value in UTF-8, with a byte order mark, in UTF-16 and with CRLF", async () => {
+    await fc.assert(
       fc.property(fc.json(), fc.constantFrom(0, 1, "\t"), (text, indent) => {
         const spelled = JSON.stringify(JSON.parse(text), undefined, indent);
         const value: unknown = JSON.parse(text);
@@ -28,7 +28,7 @@ describe("readJson", () => {
     );
   });
 
-  test("accepts the same texts as JSON.parse, except for duplicate names", () => {
+  test("accepts the same texts as JSON.parse, except for duplicate names", async () => {
     const token = fc.constantFrom(
       ...'{}[]:,"\\ \n01-.eE/u'.split(""),
       "true",
@@ -41,7 +41,7 @@ describe("readJson", () => {
     );
     let taken = 0;
     let refused = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.array(token, { maxLength: 9 }).map((all) => all.join("")),

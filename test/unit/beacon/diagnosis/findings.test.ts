@@ -1,5 +1,5 @@
 /** Tests the location and level of findings, and what self-reported values can change about them. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
 import type {
   BusyPeriod,
@@ -88,14 +88,14 @@ describe("findingsOf: boundaries", () => {
 });
 
 describe("findingsOf: faulty nodes", () => {
-  test("blames no node for anything that a single node signs", () => {
+  test("blames no node for anything that a single node signs", async () => {
     const report = fc.option(
       fc.constantFrom(LOSS, signs("no-answer"), signs("large-packets"), signs("host-stalled"), {
         isUndecided: true as const,
       }),
       { nil: undefined },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 3, max: 8 }), fc.array(report, { minLength: 9, maxLength: 9 }), (size, lies) => {
         const nodes = cluster(size, (from, to) => (from === 1 ? lies[to] : undefined));
         expect(json(nodes).findings.filter(({ scope }) => scope !== "link")).toEqual([]);

@@ -1,7 +1,7 @@
 /** Tests that a file of `proof export` verifies with only a pinned key, and that any change to it is detected. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { readJson } from "../../../../src/base/json/read-json.js";
 import { BEACON, signRecord, type Signed } from "../../../../src/beacon/records/envelope.js";
 import { PROOF, type ProofSegment } from "../../../../src/beacon/proofs/proof-record.js";
@@ -67,9 +67,9 @@ const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
 };
 
 /** Asserts that changing any byte fails verification, unless the parsed JSON stays the same, as with whitespace. */
-function expectAllCovered(file: ProofFile): void {
+async function expectAllCovered(file: ProofFile): void {
   const text = Buffer.from(serializeProofFile(file));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
       const changed = Buffer.from(text);
       changed[at] = (changed[at] ?? 0) ^ by;

@@ -1,6 +1,6 @@
 /** Tests merging and extracting proofs, and that any change to the resulting files is detected. */
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { readJson } from "../../../../src/base/json/read-json.js";
 import { type ProofFile } from "../../../../src/beacon/proofs/proof-file.js";
 import {
@@ -74,8 +74,8 @@ describe("mergeProofs and verifyMergedProofs", () => {
     });
   });
 
-  test("verify each extracted proof alone, with at most log2(count) hashes", () => {
-    fc.assert(
+  test("verify each extracted proof alone, with at most log2(count) hashes", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 40 }), fc.nat(), (count, which) => {
         const all = merge([{ v: 1, chains: Array.from({ length: count }, (_, i) => proofOf(i, 1, 1)), rotations: [] }]);
         const one = extractProof(all, idOf(which % count));
@@ -102,9 +102,9 @@ describe("mergeProofs and verifyMergedProofs", () => {
   test.each([
     ["merged", merged],
     ["extracted", extracted],
-  ])("reject a change to any value in the %s file", (_, file) => {
+  ])("reject a change to any value in the %s file", async (_, file) => {
     const text = Buffer.from(serializeMergedProofs(file));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {
         const changed = Buffer.from(text);
         changed[at] = (changed[at] ?? 0) ^ by;
@@ -244,7 +244,7 @@ describe("extractProof", () => {
 });
 
 describe("verifyMergedProofs", () => {
-  test("rejects a plain proof file and any other JSON without throwing", () => {
+  test("rejects a plain proof file and any other JSON without throwing", async () => {
     expect(looksLikeMergedProofs(FILES[0])).toBe(false);
     const { aggregate } = merged;
     for (const file of [
@@ -262,7 +262,7 @@ describe("verifyMergedProofs", () => {
     ]) {
       expect(verify(file)).toMatchObject({ ok: false });
     }
-    fc.assert(fc.property(fc.anything(), (content) => !verify(content).ok));
+    await fc.assert(fc.property(fc.anything(), (content) => !verify(content).ok));
   });
 });
 

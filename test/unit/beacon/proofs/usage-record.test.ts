@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import {
   comparePeers,
@@ -49,8 +49,8 @@ const seen = fc
   .map((all) => unique(all, comparePeerWorkloadTraffic));
 
 describe("USAGE codec", () => {
-  test("round-trips any valid traffic report", () => {
-    fc.assert(
+  test("round-trips any valid traffic report", async () => {
+    await fc.assert(
       fc.property(
         rows,
         seen,

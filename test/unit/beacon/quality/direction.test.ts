@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { lossDirection, type DirectionEvidence } from "../../../../src/beacon/quality/direction.js";
 
 const got = (sequence: number, reflectorSequence: number): DirectionEvidence => ({
@@ -59,11 +59,11 @@ describe("lossDirection", () => {
     });
   });
 
-  test("finds the true split for any pattern of losses, except after the last reply", () => {
+  test("finds the true split for any pattern of losses, except after the last reply", async () => {
     const fates = fc.array(fc.constantFrom("back" as const, "forward" as const, "backward" as const), {
       maxLength: 100,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fates, (list) => {
         let reflected = 0;
         const evidence = [

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   CHUNK_BYTES,
   PROBES_PER_CHUNK,
@@ -50,8 +50,8 @@ const clean = bothEnds(Array.from<Fate>({ length: 64 }).fill("back"));
 const honest = record(clean.answered, 64);
 
 describe("joinReports", () => {
-  test("never disputes honest ends, and finds the true loss in each direction", () => {
-    fc.assert(
+  test("never disputes honest ends, and finds the true loss in each direction", async () => {
+    await fc.assert(
       fc.property(fates, (list) => {
         const { acknowledged, answered } = bothEnds(list);
         const link = join(record(acknowledged, list.length), record(answered, list.length));

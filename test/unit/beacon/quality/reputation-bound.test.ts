@@ -65,9 +65,9 @@ const attack = fc.integer({ min: 4, max: MAX_NODES }).chain((n) =>
 const votePpm = (received: number): number => Math.floor((3 * Math.floor((received * 1_000_000) / 64) + 1_000_000) / 4);
 
 describe("reputationsOf: collusion", () => {
-  test("keeps every honest score within the honest votes if up to a third of the nodes lie", () => {
+  test("keeps every honest score within the honest votes if up to a third of the nodes lie", async () => {
     let known = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(attack, ({ n, k, truth, lies, omitted }) => {
         const cell = (from: number, to: number): number => (from - 1) * n + to - 1;
         const seen = (from: number, to: number): Observed | null =>
@@ -94,8 +94,8 @@ describe("reputationsOf: collusion", () => {
     expect(known).toBeGreaterThan(120); // This guards against a test that passes only because every score is unknown.
   });
 
-  test("keeps the score between the quartiles of the honest votes if all nodes vote", () => {
-    fc.assert(
+  test("keeps the score between the quartiles of the honest votes if all nodes vote", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 3 }).chain((k) =>
           fc.record({

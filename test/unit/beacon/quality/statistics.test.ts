@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { summarizeNode } from "../../../../src/beacon/quality/node-summary.js";
 import { ProbeWindow } from "../../../../src/beacon/quality/window.js";
 import { seededRandom } from "../../../harness/seeded-random.js";
@@ -93,8 +93,8 @@ describe("summarizeProbes", () => {
 
   const outcomes = fc.array(fc.option(fc.double({ min: 1, max: 1e6, noNaN: true })), { maxLength: 200 });
 
-  test("keeps counts, percentiles and PDV consistent for any pattern of losses", () => {
-    fc.assert(
+  test("keeps counts, percentiles and PDV consistent for any pattern of losses", async () => {
+    await fc.assert(
       fc.property(outcomes, (values) => {
         const { rtt, pdv, bursts, ...summary } = summarizeProbes(series(values), bounds);
         const answers = values.filter((value) => value !== null);
@@ -113,8 +113,8 @@ describe("summarizeProbes", () => {
     );
   });
 
-  test("gives the same round-trip statistics with lost probes in between", () => {
-    fc.assert(
+  test("gives the same round-trip statistics with lost probes in between", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 1e6 }), { minLength: 1 }), (values) => {
         const whole = summarizeProbes(series(values), bounds);
         const holed = summarizeProbes(series(values.flatMap((value) => [value, null])), bounds);
@@ -125,8 +125,8 @@ describe("summarizeProbes", () => {
 });
 
 describe("ProbeWindow", () => {
-  test("drops samples by age and keeps the jitter of the whole series", () => {
-    fc.assert(
+  test("drops samples by age and keeps the jitter of the whole series", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 1, max: 1e6 }), { minLength: 20, maxLength: 80 }), (values) => {
         const window = new ProbeWindow({ windowMs: 10_000, reflector: "stateless" });
         const samples = series(values);

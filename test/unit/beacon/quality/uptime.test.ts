@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { reputationBytes } from "../../../../src/beacon/quality/reputation-document.js";
 import { reputationOf, reputationsOf, withReputations } from "../../../../src/beacon/quality/reputation.js";
 import { dependabilityOf } from "../../../../src/beacon/quality/uptime.js";
@@ -39,10 +39,10 @@ describe("reputationsOf: uptime", () => {
     expect([uptimeFrom([MONTH]), uptimeFrom([MONTH, MINUTE])]).toEqual([undefined, undefined]);
   });
 
-  test("keeps both values within the honest reports if a third of the nodes lie", () => {
+  test("keeps both values within the honest reports if a third of the nodes lie", async () => {
     const seen = fc.record({ observedS: fc.integer({ min: 1, max: 3e6 }), downPpm: fc.nat(1e6) });
     const lie = fc.record({ observedS: fc.constantFrom(1, 4e9), downPpm: fc.constantFrom(0, 1e6) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(seen, { minLength: 2, maxLength: 12 }), lie, (honest, told) => {
         const uptime = uptimeFrom([...honest, ...Array<Seen>(Math.floor((honest.length + 1) / 2)).fill(told)]);
         const { ratio = NaN, observedMs = NaN } = uptime ?? {};

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   CAPABILITY_NAME_RULE,
   canonicalCapabilities,
@@ -37,8 +37,8 @@ describe("encodeCapabilities and decodeCapabilities", () => {
     expect(encodeCapabilities([])).toEqual({ bits: 0, others: [] });
   });
 
-  test("round-trip any list of names to a sorted, unique list", () => {
-    fc.assert(
+  test("round-trip any list of names to a sorted, unique list", async () => {
+    await fc.assert(
       fc.property(fc.array(name), fc.array(name), (a, b) => {
         const { bits, others } = encodeCapabilities([...a, ...b]);
         expect(decodeCapabilities(bits, others)).toEqual(canonicalCapabilities([...b, ...a]));
@@ -49,8 +49,8 @@ describe("encodeCapabilities and decodeCapabilities", () => {
     );
   });
 
-  test("ignore unknown bits and keep all known ones", () => {
-    fc.assert(
+  test("ignore unknown bits and keep all known ones", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 0xffff_ffff }), (bits) => {
         const names = decodeCapabilities(bits);
         expect(encodeCapabilities(names).bits).toBe((bits & ((1 << KNOWN_CAPABILITIES.length) - 1)) >>> 0);

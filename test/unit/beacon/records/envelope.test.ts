@@ -1,5 +1,5 @@
 import { sign } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import protobuf from "protobufjs/minimal.js";
 import {
   BEACON,
@@ -88,7 +88,7 @@ describe("verifyRecord", () => {
     expect(verifyRecord(BEACON, signRecord(BEACON, restarted, me), context())).toMatchObject({ ok: true });
   });
 
-  test("round-trips any valid beacon, and keeps absent values apart from 0", () => {
+  test("round-trips any valid beacon, and keeps absent values apart from 0", async () => {
     const us = fc.integer({ min: 0, max: 3_600_000_000 });
     const ppm = fc.integer({ min: 0, max: 1_000_000 }).map((n) => n / 1e6);
     const kbit = fc.integer({ min: 0, max: 0xffffffff });
@@ -111,7 +111,7 @@ describe("verifyRecord", () => {
       },
       { requiredKeys: ["capabilities", "epoch", "sequence"] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(record, (values) => {
         const { node, datacenter, issuedAtMs, validityMs } = beacon();
         const sealed: Beacon = { node, datacenter, issuedAtMs, validityMs, ...values } as Beacon;
@@ -143,9 +143,9 @@ describe("verifyRecord", () => {
     }
   });
 
-  test("rejects random and spliced input without throwing", () => {
+  test("rejects random and spliced input without throwing", async () => {
     const sealed = signRecord(BEACON, beacon(), me);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 400 }),
         fc.nat(sealed.length),

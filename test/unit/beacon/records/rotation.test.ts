@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { rotationKey } from "../../../../src/beacon/records/consul-documents.js";
 import { signRecord } from "../../../../src/beacon/records/envelope.js";
 import { type Pin, PinStore } from "../../../../src/beacon/trust/pins.js";
@@ -102,8 +102,8 @@ describe("followRotations", () => {
   const branch = rotation(2, 9, 8);
   const back = rotation(3, 1, 8);
 
-  test("follows a chain from any of its keys to its end, in any input order", () => {
-    fc.assert(
+  test("follows a chain from any of its keys to its end, in any input order", async () => {
+    await fc.assert(
       fc.property(fc.shuffledSubarray(chain, { minLength: 3 }), fc.integer({ min: 0, max: 3 }), (read, from) => {
         expect(followRotations(keyHex(from + 1), read).steps).toEqual(chain.slice(from));
         expect(findEarlierKeys(keyHex(from + 1), read)).toEqual([1, 2, 3].slice(0, from).map(keyHex));
@@ -111,8 +111,8 @@ describe("followRotations", () => {
     );
   });
 
-  test("stops at a missing rotation", () => {
-    fc.assert(
+  test("stops at a missing rotation", async () => {
+    await fc.assert(
       fc.property(fc.subarray([0, 1, 2]), (present) => {
         const steps = followRotations(
           keyHex(1),
@@ -142,8 +142,8 @@ describe("followRotations", () => {
     expect(findEarlierKeys(keyHex(1), [...chain.slice(0, 2), back])).toEqual([keyHex(2), keyHex(3)]);
   });
 
-  test("stops at a fork, and reports the same pair in any input order", () => {
-    fc.assert(
+  test("stops at a fork, and reports the same pair in any input order", async () => {
+    await fc.assert(
       fc.property(fc.shuffledSubarray([...chain, branch], { minLength: 4 }), (read) => {
         const { steps, fork } = followRotations(keyHex(1), read);
         expect(steps).toEqual([chain[0]]);

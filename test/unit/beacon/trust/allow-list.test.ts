@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   ALLOW_LIST,
   type AllowList,
@@ -90,9 +90,9 @@ describe("AllowListStore", () => {
     }
   });
 
-  test("rejects arbitrary bytes without throwing", () => {
+  test("rejects arbitrary bytes without throwing", async () => {
     const lists = newStore();
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.oneof(
           fc.uint8Array({ maxLength: 400 }),

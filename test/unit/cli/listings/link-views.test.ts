@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import stringWidth from "string-width";
 import { countPairs, LINK_STATES, linksOf, linksOfNode, measuredLinks } from "../../../../src/beacon/quality/links.js";
 import { clusterHealthOf } from "../../../../src/beacon/diagnosis/verdict.js";
@@ -132,8 +132,8 @@ describe("linkTable", () => {
     });
   });
 
-  test("drops columns in order and fits any width of 40 columns or more", () => {
-    fc.assert(
+  test("drops columns in order and fits any width of 40 columns or more", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 40, max: 130 }), (columns) => {
         const lines = linkTable(links, { columns, color: false, verdict }).split("\n");
         const gone = (lines.at(-1) ?? "").startsWith("too narrow for: ")

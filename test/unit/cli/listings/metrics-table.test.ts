@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import stringWidth from "string-width";
 import type { Beacon } from "../../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
@@ -169,8 +169,8 @@ describe("metricsTable", () => {
     });
   });
 
-  test("never exceeds a terminal width of 36 columns or more", () => {
-    fc.assert(
+  test("never exceeds a terminal width of 36 columns or more", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 36, max: 140 }),
         fc.array(fc.string({ unit: "grapheme", minLength: 1, maxLength: 40 }), { maxLength: 4 }),
@@ -213,8 +213,8 @@ describe("displayWidth, truncate and padTo", () => {
     expect(displayWidth(sample)).toBe(stringWidth(sample));
   });
 
-  test("truncate any text to a prefix that fits", () => {
-    fc.assert(
+  test("truncate any text to a prefix that fits", async () => {
+    await fc.assert(
       fc.property(text, fc.integer({ min: 0, max: 40 }), (whole, columns) => {
         const cut = truncate(whole, columns);
         expect(displayWidth(cut)).toBeLessThanOrEqual(columns);

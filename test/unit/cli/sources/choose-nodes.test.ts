@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { NodeView } from "../../../../src/beacon/trust/node-view.js";
 import {
   parseFilters,
@@ -58,8 +58,8 @@ const RANK: Record<Exclude<SortKey, "name">, (f: NodeDisplayValues) => number | 
 };
 
 describe("sortNodes", () => {
-  test("keeps every node and gives the same order for any input order", () => {
-    fc.assert(
+  test("keeps every node and gives the same order for any input order", async () => {
+    await fc.assert(
       fc.property(someNodes, fc.constantFrom(...SORT_KEYS), (nodes, by) => {
         const sorted = sortNodes(nodes, by);
         expect(new Set(sorted)).toEqual(new Set(nodes));
@@ -70,8 +70,8 @@ describe("sortNodes", () => {
 
   test.each(SORT_KEYS.filter((key) => key !== "name"))(
     "by %s puts the best first and unknown last, and breaks ties by name",
-    (by) => {
-      fc.assert(
+    async (by) => {
+      await fc.assert(
         fc.property(someNodes, (nodes) => {
           const sorted = sortNodes(nodes, by).map((view) => ({
             rank: RANK[by](nodeDisplayValues(view)),
@@ -115,14 +115,14 @@ describe("parseFilters", () => {
     expect(() => names("uptime>0.99")).toThrow("percent, such as 99.9%");
   });
 
-  test("fails every numeric comparison for a node whose value is unknown", () => {
+  test("fails every numeric comparison for a node whose value is unknown", async () => {
     const fields = ["latency", "jitter", "queue", "price", "reputation", "workloads", "age"] as const;
     const comparison = fc.tuple(
       fc.constantFrom(...fields),
       fc.constantFrom("<=", ">=", "<", ">", "=", "!="),
       fc.nat(50),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(comparison, ([field, operator, number]) => {
         const value = field === "reputation" ? number / 50 : number;
         expect(
@@ -132,9 +132,9 @@ describe("parseFilters", () => {
     );
   });
 
-  test("splits the nodes with a known value between a comparison and its opposite", () => {
+  test("splits the nodes with a known value between a comparison and its opposite", async () => {
     const opposites = fc.constantFrom(["<=", ">"], ["<", ">="], ["=", "!="]);
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom("latency", "jitter", "queue"),
         opposites,

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Columns, layOutTable } from "../../../../src/cli/terminal/columns.js";
 
 const columnsOf: Columns<ReturnType<typeof cells>> = {
@@ -47,9 +47,9 @@ describe("layOutTable", () => {
     });
   });
 
-  test("drops no column that would fit and never exceeds the width", () => {
+  test("drops no column that would fit and never exceeds the width", async () => {
     const width = fc.integer({ min: 1, max: 30 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.tuple(width, width, width, width), fc.integer({ min: 8, max: 120 }), (widths, columns) => {
         const { lines, dropped } = laidOut(widths, columns);
         const [, row = ""] = lines;

@@ -1,14 +1,14 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { jsonChunks } from "../../../../src/cli/terminal/json-chunks.js";
 import { safeJson } from "../../../../src/cli/terminal/printable.js";
 
 describe("jsonChunks", () => {
-  test("gives the text of safeJson for any document", () => {
+  test("gives the text of safeJson for any document", async () => {
     const documents = fc.dictionary(fc.string(), fc.option(fc.jsonValue({ maxDepth: 3 }), { nil: undefined }));
     const property = fc.property(documents, (document) => {
       expect([...jsonChunks(document)].join("")).toBe(`${safeJson(document, 2)}\n`);
     });
-    fc.assert(property, { seed: 1 });
+    await fc.assert(property, { seed: 1 });
   });
 
   test("splits a long list", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { LogWriter, printable, printableLines, safeJson } from "../../../../src/cli/terminal/printable.js";
 import { escapeLogLine } from "../../../../src/runtime/telemetry/log.js";
 
@@ -6,8 +6,8 @@ const UNSAFE = /[\p{Cc}\p{Cf}\p{Cs}\p{Zl}\p{Zp}]/u;
 const anything = fc.string({ unit: "binary" });
 
 describe("printable", () => {
-  test("leaves no control or format character in any text", () => {
-    fc.assert(
+  test("leaves no control or format character in any text", async () => {
+    await fc.assert(
       fc.property(anything, (text) => {
         expect(printable(text)).not.toMatch(UNSAFE);
         expect(printableLines(text).replaceAll("\n", "")).not.toMatch(UNSAFE);
@@ -15,15 +15,15 @@ describe("printable", () => {
     );
   });
 
-  test("leaves harmless text unchanged", () => {
-    fc.assert(fc.property(anything, (text) => UNSAFE.test(text) || printable(text) === text));
+  test("leaves harmless text unchanged", async () => {
+    await fc.assert(fc.property(anything, (text) => UNSAFE.test(text) || printable(text) === text));
     expect(printable("node-1 集群 ё é")).toBe("node-1 集群 ё é");
   });
 });
 
 describe("safeJson", () => {
-  test("escapes every control character and keeps the parsed value", () => {
-    fc.assert(
+  test("escapes every control character and keeps the parsed value", async () => {
+    await fc.assert(
       fc.property(fc.jsonValue({ stringUnit: "binary" }), fc.constantFrom(undefined, 2), (value, indent) => {
         const text = safeJson(value, indent);
         expect(text.replaceAll("\n", "")).not.toMatch(UNSAFE);
@@ -34,8 +34,8 @@ describe("safeJson", () => {
 });
 
 describe("escapeLogLine", () => {
-  test("keeps a log line's values in a pipe and escapes control characters on a terminal", () => {
-    fc.assert(
+  test("keeps a log line's values in a pipe and escapes control characters on a terminal", async () => {
+    await fc.assert(
       fc.property(anything, (text) => {
         const line = `${JSON.stringify({ text })}\n`;
         const [json, terminal] = [escapeLogLine(line, false), escapeLogLine(line, true)];

@@ -1,10 +1,10 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { wrapFor, wrapWords } from "../../../../src/cli/terminal/wrap.js";
 
 describe("wrapWords", () => {
-  test("keeps every word, and exceeds the width only for a single word", () => {
+  test("keeps every word, and exceeds the width only for a single word", async () => {
     const words = fc.array(fc.stringMatching(/^[A-Z.,]{1,14}$/), { size: "medium" });
-    fc.assert(
+    await fc.assert(
       fc.property(words, fc.integer({ min: 1, max: 90 }), (all, columns) => {
         const lines = wrapWords(all.join(" "), columns);
         expect(lines.join(" ")).toBe(all.join(" "));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
 import { withDueMessage } from "../../../../src/beacon/incidents/outbox.js";
@@ -360,7 +360,7 @@ describe("trackIncidents", () => {
     expect(keptOf([old, ...flood], at(86_400))).toContain(old);
   });
 
-  test("whatever the diagnosis shows, a settled incident never changes and every incident ends", () => {
+  test("whatever the diagnosis shows, a settled incident never changes and every incident ends", async () => {
     const nodes = fc.subarray(["a", "b", "c"], { minLength: 1, maxLength: 2 });
     const faults = fc.array(fc.tuple(nodes, fc.constantFrom("loss", "no-answer", "flapping", "slow")), {
       maxLength: 3,
@@ -381,7 +381,7 @@ describe("trackIncidents", () => {
       expect(incidents.filter(({ sinceMs, untilMs = 0 }) => untilMs < sinceMs)).toEqual([]);
       expect(new Set(incidents.map(({ id }) => id)).size).toBe(incidents.length);
     });
-    fc.assert(check, { seed: 1, numRuns: 150 });
+    await fc.assert(check, { seed: 1, numRuns: 150 });
   });
 });
 

@@ -1,5 +1,5 @@
 /** Tests the validation of spawn requests, and which requests count as the same. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { cluster } from "../../../../src/proto/messages.js";
 import { PlacementError } from "../../../../src/features/placement/placement-error.js";
 import {
@@ -123,7 +123,7 @@ describe("parseSpawnRequest", () => {
     expect(carried(16, 128, 128, 128, 128, 16)).toMatch(/^memory 0 /);
   });
 
-  test("accepts arbitrary input or rejects it with a field's name, and never pollutes a prototype", () => {
+  test("accepts arbitrary input or rejects it with a field's name, and never pollutes a prototype", async () => {
     const anything = fc.anything({ withNullPrototype: true, withBigInt: true });
     const raw = fc.record(
       {
@@ -140,7 +140,7 @@ describe("parseSpawnRequest", () => {
       },
       { requiredKeys: [] },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(raw, (value) => {
         try {
           read({ ...GOOD, ...value });

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { BEACON, verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { checkChain } from "../../../../src/beacon/proofs/proof-chain.js";
 import { PROOF } from "../../../../src/beacon/proofs/proof-record.js";
@@ -176,8 +176,8 @@ describe("AllocationChain", () => {
     expect(events()).toEqual(["Started", "Terminated"]);
   });
 
-  test("keeps one unbroken chain with each event once, however often the sidecar is killed", () => {
-    fc.assert(
+  test("keeps one unbroken chain with each event once, however often the sidecar is killed", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.constantFrom("sample", "kill", "restart", "clock back"), { maxLength: 60 }), (steps) => {
         rmSync(join(dir, "proofs"), { recursive: true, force: true });
         let chain = loadChain();

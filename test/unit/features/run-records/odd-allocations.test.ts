@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jest } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { pino } from "pino";
 import type { NodeAllocation } from "../../../../src/agents/nomad/api.js";
 import { decodeNodeAllocation, decodeUsage } from "../../../../src/agents/nomad/decode.js";
@@ -101,7 +101,9 @@ async function runRecorder(allocations: NodeAllocation[], stats: object = {}, ti
   const clock = {
     nowMs: () => NOW_MS + samples * 30_000,
     monoMs: () => samples * 30_000,
-    sleep: async () => void (++samples === (timeline?.length ?? 2) && stop.abort()),
+    sleep: async () => {
+      if (++samples === (timeline?.length ?? 2)) stop.abort();
+    },
   };
   const logger = pino({ level: "silent" });
   const leftOut = new LeftOutItems(logger, clock, () => {});
@@ -201,7 +203,7 @@ describe("RunRecorder, RecordSigner and TrafficLedger", () => {
     });
     const figure = fc.oneof(fc.double({ min: 0, max: 400, noNaN: true }), fc.constant(2 ** 64));
     await fc.assert(
-      fc.asyncProperty(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
+      fc.property(fc.array(job, { minLength: 1, maxLength: 12 }), figure, figure, async (jobs, Percent, RSS) => {
         rmSync(join(stateDir, RUN_LOGS.directory), { recursive: true, force: true });
         const allocations = decodeAllocations(jobs.map((one, i) => allocation(i, one)));
         const ids = jobs.map((_, i) => idOf(i));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type MatrixBand,
   buildMatrixBands,
@@ -93,8 +93,8 @@ describe("commonNamePrefix", () => {
 });
 
 describe("buildMatrixBands, for any cluster", () => {
-  test("puts each node in exactly one row, keeps the total height, and makes at most 18 rows when grouping", () => {
-    fc.assert(
+  test("puts each node in exactly one row, keeps the total height, and makes at most 18 rows when grouping", async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 1_200 }),
         fc.integer({ min: 0, max: 9 }),

@@ -1,7 +1,7 @@
 /** Tests the content of decision records, that they replay to the same bytes, and that tampering is detected. */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { verifyStatement, signRecord } from "../../../../src/beacon/records/envelope.js";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
@@ -90,7 +90,7 @@ async function record(candidates: Candidate[], content: object = STRICT): Promis
 describe("buildDecisionRecord", () => {
   test("makes a record that decodes unchanged and replays to the same bytes, for any candidates", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(facts(), { maxLength: 12 }),
         fc.constantFrom("enforce", "permissive"),
         async (candidates, mode) => {

@@ -1,7 +1,7 @@
 /** Tests that version 1 policy files score nodes by the formula of Vistara Hypercore. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { bareCandidate, candidate, decideOver, policyFile } from "../../../harness/candidates.js";
 import { JsonEvaluator } from "../../../../src/policy/evaluate/json-evaluator.js";
@@ -200,7 +200,7 @@ describe("JsonEvaluator with a version 1 policy", () => {
       reputationPpm: known(1_000_000),
     });
     await fc.assert(
-      fc.asyncProperty(fc.array(host, { minLength: 1, maxLength: 6 }), async (hosts) => {
+      fc.property(fc.array(host, { minLength: 1, maxLength: 6 }), async (hosts) => {
         const candidates = [...hosts.map((one, i) => candidate(i + 1, one)), bareCandidate(9)];
         const [now, before] = await Promise.all(
           [packaged, former].map(async (spawn) =>

@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Candidate, CandidateLink } from "../../../../src/policy/evaluate/candidate.js";
 import { decide, type Decision, type Policies } from "../../../../src/policy/decide.js";
@@ -296,7 +296,7 @@ describe("decide with two policies", () => {
     });
     const rank = { eligible: 0, violating: 1, excluded: 2 };
     await fc.assert(
-      fc.asyncProperty(content, content, fc.array(someFacts(), { maxLength: 8 }), async (cluster, spawn, facts) => {
+      fc.property(content, content, fc.array(someFacts(), { maxLength: 8 }), async (cluster, spawn, facts) => {
         const candidates = facts.map((own, i) => candidate(i + 1, own));
         const alone = statusByNode(await decideOver(candidates, { cluster: evaluator(cluster) }));
         const both = statusByNode(
@@ -336,9 +336,9 @@ describe("requireMatch", () => {
 describe("Decision", () => {
   test("orders nodes independently of the input order, and best() returns the start of all()", async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(someFacts(), { minLength: 1, maxLength: 12 }),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Infinity }),
         fc.nat({ max: 5 }),
         async (facts, random, count) => {
           const candidates = facts.map((own, i) => candidate(i + 1, own));

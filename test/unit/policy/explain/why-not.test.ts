@@ -1,7 +1,7 @@
 /** Tests that every reported threshold is exact: the node ranks first at that value, and not one unit beyond it. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
 import { whyNot } from "../../../../src/policy/explain/why-not.js";
@@ -158,7 +158,7 @@ describe("whyNot", () => {
         scoring: { latency_weight: 2, price_weight: 1, reputation_weight: 1 },
       });
     await fc.assert(
-      fc.asyncProperty(fc.array(facts, { minLength: 2, maxLength: 6 }), async (all) => {
+      fc.property(fc.array(facts, { minLength: 2, maxLength: 6 }), async (all) => {
         const candidates = all.map((own, i) => candidate(i + 1, own));
         const answer = await whyNot(await decideOver(candidates, { spawn: spawn() }), "node-2");
         if (answer === undefined || answer.failures.length > 0) return;

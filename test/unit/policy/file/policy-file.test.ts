@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { readPolicy } from "../../../../src/policy/file/policy-file.js";
 import { openPolicy } from "../../../../src/policy/open-policy.js";
@@ -387,7 +387,7 @@ describe("readPolicy", () => {
     }
   });
 
-  test("never throws, and agrees with the JSON Schema on any value of a rule", () => {
+  test("never throws, and agrees with the JSON Schema on any value of a rule", async () => {
     const value = fc.oneof(
       fc.jsonValue(),
       fc.constantFrom<unknown>(0, 1, 2, 100, "node", "link", true, [], ["vm"], { best: 0, worst: 1 }),
@@ -402,7 +402,7 @@ describe("readPolicy", () => {
       "spread",
       "anti_affinity",
     );
-    fc.assert(
+    await fc.assert(
       fc.property(field, value, fc.boolean(), (name, content, two) => {
         const file = { ...(two ? V2 : V1), rules: { [name]: content } };
         // The schema cannot express dependencies between fields.
@@ -411,6 +411,6 @@ describe("readPolicy", () => {
       }),
       { numRuns: 500 },
     );
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void readPolicy(bytes)));
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => void readPolicy(bytes)));
   });
 });

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TRUST_STATES } from "../../../../src/beacon/trust/trust-state.js";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Decision } from "../../../../src/policy/decide.js";
@@ -83,7 +83,7 @@ describe("WasmEvaluator", () => {
       const [module, file] = [example(`${name}.wasm`), example(`${name}.json`)];
       const seen = { eligible: 0, excluded: 0 };
       await fc.assert(
-        fc.asyncProperty(anyCandidates, async (candidates) => {
+        fc.property(anyCandidates, async (candidates) => {
           const [byModule, byFile] = await Promise.all(
             [module, file].map((spawn) => decideOver(candidates, { spawn })),
           );

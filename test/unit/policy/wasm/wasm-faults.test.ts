@@ -3,7 +3,7 @@
  * Each must be refused or stopped in time, without blocking the main thread. No decision is made, so nothing is placed,
  * and the next call must work.
  */
-import { type IntervalHistogram, monitorEventLoopDelay } from "node:perf_hooks";
+import { type ELDHistogram, monitorEventLoopDelay } from "node:perf_hooks";
 import { WasmEvaluator } from "../../../../src/policy/wasm/wasm-evaluator.js";
 import { openPolicy } from "../../../../src/policy/open-policy.js";
 import { candidate, decideOver, evaluator } from "../../../harness/candidates.js";
@@ -24,7 +24,7 @@ const growth = [OP.loop, 0x40, OP.i32, 1, OP.memoryGrow, 0, OP.drop, OP.br, 0, O
 const recursion = [0x20, 0, 0x20, 1, OP.call, 1, 0x0f]; // The body is `return evaluate(ptr, len)`.
 
 const evaluators: WasmEvaluator[] = [];
-let lag: IntervalHistogram;
+let lag: ELDHistogram;
 beforeEach(() => {
   lag = monitorEventLoopDelay({ resolution: 5 });
 });

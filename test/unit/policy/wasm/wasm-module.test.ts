@@ -1,5 +1,5 @@
 /** Tests which modules may run as a policy, judged from their bytes alone. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { inspectModule, OPA_IMPORTS, WASM_LIMITS } from "../../../../src/policy/wasm/wasm-module.js";
 import { type ModuleParts, wasmModule } from "../../../harness/wasm-bytes.js";
 
@@ -60,20 +60,20 @@ describe("inspectModule", () => {
     });
   });
 
-  test("never throws for truncated, random or corrupted bytes", () => {
+  test("never throws for truncated, random or corrupted bytes", async () => {
     const whole = wasmModule({ table: { min: 1, max: 2 } });
     for (let length = 0; length < whole.length; length++) {
       const { ok } = inspectModule(whole.subarray(0, length));
       // A module that is cut after its memory section passes this check, and fails later at compilation.
       if (ok) expect(length).toBeGreaterThan(30);
     }
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 200 }),
         (bytes) => inspectModule(Uint8Array.from([...whole.subarray(0, 8), ...bytes])) !== undefined,
       ),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(whole.length - 1), fc.nat(255), (at, byte) => {
         const changed = Uint8Array.from(whole);
         changed[at] = byte;

@@ -2,7 +2,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import { decodeVerdicts, encodeBatch, type WasmCandidate } from "../../../../src/policy/wasm/wasm-abi.js";
 import { WasmHost } from "../../../../src/policy/wasm/wasm-host.js";
@@ -91,8 +91,8 @@ describe("encodeBatch", () => {
 });
 
 describe("decodeVerdicts", () => {
-  test("returns verdicts or throws AbiError for any memory content", () => {
-    fc.assert(
+  test("returns verdicts or throws AbiError for any memory content", async () => {
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 200 }),
         fc.nat(300),

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Backoff, DEFAULT_BACKOFF } from "../../../../src/runtime/limits/backoff.js";
 
 describe("Backoff", () => {
@@ -9,9 +9,9 @@ describe("Backoff", () => {
     expect(backoff.next()).toBe(100);
   });
 
-  it("keeps each jittered delay between half and all of the full delay, after any number of failures", () => {
+  it("keeps each jittered delay between half and all of the full delay, after any number of failures", async () => {
     const random = fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true });
-    fc.assert(
+    await fc.assert(
       fc.property(random, fc.integer({ min: 1, max: 3000 }), (sample, failures) => {
         const backoff = new Backoff(() => sample);
         for (let i = 1; i < failures; i += 1) backoff.next();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parseBeaconEndpoint } from "../../../../src/features/federation/endpoint.js";
 import { parseDuration } from "../../../../src/runtime/settings/setting-values.js";
 import { type RawSettings, type SettingSpec, SettingsError } from "../../../../src/runtime/settings/settings.js";
@@ -198,8 +198,8 @@ describe("resolveSettings", () => {
     expect(() => resolve(flags, env, file)).toThrow(message);
   });
 
-  test("throws nothing but SettingsError for arbitrary text", () => {
-    fc.assert(
+  test("throws nothing but SettingsError for arbitrary text", async () => {
+    await fc.assert(
       fc.property(fc.constantFrom(...(SETTINGS as readonly SettingSpec[])), fc.string(), (spec, text) => {
         try {
           resolve({ [spec.name]: text });
@@ -252,7 +252,7 @@ describe("parseDuration", () => {
     expect(parseDuration(text)).toBe(ms);
   });
 
-  test("gives the same duration for every spelling of the units", () => {
+  test("gives the same duration for every spelling of the units", async () => {
     const parts = fc.record({ h: fc.nat(23), m: fc.nat(59), s: fc.nat(59) });
     const names = { h: ["h", "H", "hr", "hours"], m: ["m", "min", "Minutes"], s: ["s", "S", "sec", "seconds"] };
     const unit = (of: keyof typeof names) => fc.constantFrom(...names[of]);
@@ -264,7 +264,7 @@ describe("parseDuration", () => {
       fc.constantFrom("", " "),
       fc.constantFrom("", " "),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(spelling, ([{ h, m, s }, hours, minutes, seconds, inside, between]) => {
         const text = [
           `${String(h)}${inside}${hours}`,

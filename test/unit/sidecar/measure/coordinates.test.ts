@@ -1,7 +1,7 @@
 /** The estimates must match Serf's own arithmetic, and be absent if the coordinates are unusable. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { projectRoot } from "../../../../src/runtime/project-root.js";
 import type { Member, NodeCoordinate } from "../../../../src/agents/consul/api.js";
 import {
@@ -39,8 +39,8 @@ describe("estimateRttUs", () => {
     },
   );
 
-  test("is finite, non-negative and symmetric to the nanosecond for any coordinates", () => {
-    fc.assert(
+  test("is finite, non-negative and symmetric to the nanosecond for any coordinates", async () => {
+    await fc.assert(
       fc.property(coordinate, coordinate, (a, b) => {
         const rttUs = estimateRttUs(a, b);
         // Serf adds the heights in argument order, so the sum's last digit and its truncation can differ.
@@ -100,8 +100,8 @@ describe("isInitialCoordinate", () => {
 });
 
 describe("toRecordCoordinate", () => {
-  test("gives the same estimate as the original coordinate, apart from rounding", () => {
-    fc.assert(
+  test("gives the same estimate as the original coordinate, apart from rounding", async () => {
+    await fc.assert(
       fc.property(coordinate, coordinate, (a, b) => {
         const [signedA, signedB] = [toRecordCoordinate(a), toRecordCoordinate(b)];
         const rttUs =
@@ -202,7 +202,7 @@ describe("readLatencyEstimate", () => {
   test("returns a value between the nearest and the farthest peer", async () => {
     const distances = fc.array(fc.integer({ min: 1, max: 1_000 }), { minLength: 1, maxLength: 8 });
     await fc.assert(
-      fc.asyncProperty(distances, async (ms) => {
+      fc.property(distances, async (ms) => {
         const peers = ms.map((distance, i) => peer(`p${String(i)}`, distance));
         const { value } = await estimate([own, ...peers], alive(...peers.map((p) => p.node)));
         expect(value?.peers).toBe(ms.length);

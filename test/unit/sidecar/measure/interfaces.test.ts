@@ -1,6 +1,6 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { interfaceNameOf, parseNetDev, readInterfaces } from "../../../../src/sidecar/measure/interfaces.js";
 import { notLinux, testUnless } from "../../../harness/needs.js";
 import { tempDir } from "../../../harness/temp-dir.js";
@@ -23,9 +23,9 @@ describe("parseNetDev", () => {
     ]);
   });
 
-  test("ignores incomplete lines and never returns NaN, for any text", () => {
+  test("ignores incomplete lines and never returns NaN, for any text", async () => {
     expect(parseNetDev(`${HEAD}eth0: 1 2 3\neth1: a b c\n:\n`)).toEqual([]);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), (text) => {
         for (const { receiveBytes, transmitBytes } of parseNetDev(text))
           expect(Number.isNaN(receiveBytes + transmitBytes)).toBe(false);

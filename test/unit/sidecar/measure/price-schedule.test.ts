@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parsePriceSchedule, scheduledPrice } from "../../../../src/sidecar/measure/price-schedule.js";
 
 const CONSTANT = 10_000;
@@ -69,11 +69,11 @@ describe("parsePriceSchedule and scheduledPrice", () => {
     expect(() => parsePriceSchedule(text)).toThrow(problem);
   });
 
-  test("spans and gaps cover each minute of the day exactly once", () => {
+  test("spans and gaps cover each minute of the day exactly once", async () => {
     const minute = fc.integer({ min: 0, max: 1_439 });
     const time = (of: number): string =>
       `${String(Math.floor(of / 60)).padStart(2, "0")}:${String(of % 60).padStart(2, "0")}`;
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uniqueArray(minute, { minLength: 2, maxLength: 8 }), fc.boolean(), (marks, ring) => {
         const sorted = [...marks].sort((a, b) => a - b);
         const ends = ring ? [...sorted.slice(1), sorted[0] ?? 0] : sorted.slice(1);
@@ -89,8 +89,8 @@ describe("parsePriceSchedule and scheduledPrice", () => {
     );
   });
 
-  test("any text parses or throws SettingsError, and a schedule has a price at any time", () => {
-    fc.assert(
+  test("any text parses or throws SettingsError, and a schedule has a price at any time", async () => {
+    await fc.assert(
       fc.property(fc.oneof(fc.string(), fc.stringMatching(/^[\d:=,.-]{0,40}$/)), (text) => {
         try {
           expect(parsePriceSchedule(text).gaps).toBeInstanceOf(Array);
@@ -100,7 +100,7 @@ describe("parsePriceSchedule and scheduledPrice", () => {
       }),
     );
     const schedule = parsePriceSchedule("00:00-06:00=1,20:00-00:00=2");
-    fc.assert(
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 400 * 365 * DAY_MS }), (nowMs) => {
         const { value } = scheduledPrice(schedule, CONSTANT, { nowMs: () => nowMs }).read();
         expect([CONSTANT, 1_000_000, 2_000_000]).toContain(value);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { parsePrice, parsePriceList } from "../../../../src/sidecar/measure/price.js";
 import { MAX_PRICE_MICRO_USD_PER_GB } from "../../../../src/beacon/records/codecs/beacon-codec.js";
 
@@ -79,8 +79,8 @@ describe("parsePrice", () => {
     expect(() => parsePrice("--beacon-price", text)).toThrow(why);
   });
 
-  test("parses any amount within the bounds back from its decimal form", () => {
-    fc.assert(
+  test("parses any amount within the bounds back from its decimal form", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: MAX_PRICE_MICRO_USD_PER_GB }), (micro) => {
         const digits = String(micro).padStart(7, "0");
         const text = `${digits.slice(0, -6)}.${digits.slice(-6)}`;
@@ -89,8 +89,8 @@ describe("parsePrice", () => {
     );
   });
 
-  test("returns an amount within the bounds for any text, or throws with the setting's name", () => {
-    fc.assert(
+  test("returns an amount within the bounds for any text, or throws with the setting's name", async () => {
+    await fc.assert(
       fc.property(
         fc.oneof(fc.string(), fc.double().map(String), fc.integer().map(String)),
         fc.boolean(),

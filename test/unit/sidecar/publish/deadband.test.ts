@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { deadbandDetector } from "../../../../src/sidecar/publish/significance.js";
 
 /** Feeds one value per second, and returns the published value after each and the number of changes. */
@@ -46,8 +46,8 @@ describe("deadbandDetector", () => {
     expect(vanished.published.slice(-2)).toEqual([300, undefined]);
   });
 
-  test("reports at most one change per hold-down for any values", () => {
-    fc.assert(
+  test("reports at most one change per hold-down for any values", async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.option(fc.integer({ min: 0, max: 10_000 }), { nil: undefined }), { maxLength: 300 }),
         (values) => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   computeCadence,
   CLUSTER_WRITES_PER_S,
@@ -46,8 +46,8 @@ describe("computeCadence", () => {
     expect(computeCadence(10_000, SEALED)).toMatchObject({ publishIntervalMs: 1_250_000, validityMs: 3_750_000 });
   });
 
-  test("keeps the write budget and a validity of three intervals for any cluster size", () => {
-    fc.assert(
+  test("keeps the write budget and a validity of three intervals for any cluster size", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 0, max: 200_000 }), fc.integer({ min: 104, max: 350 }), (members, bytes) => {
         const n = Math.max(1, members);
         const { publishIntervalMs, validityMs, eventMs, writesPerS, writeBurst } = computeCadence(members, bytes);
@@ -78,8 +78,8 @@ describe("TokenBucket", () => {
     expect(later).toEqual([true, true, false]);
   });
 
-  test("never allows more than burst + rate × time", () => {
-    fc.assert(
+  test("never allows more than burst + rate × time", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.integer({ min: 0, max: 5_000 }), { maxLength: 300 }), (gapsMs) => {
         const bucket = new TokenBucket(0.1, 2);
         let nowMs = 0;

@@ -48,7 +48,9 @@ function cluster() {
     self: { nodeRef: { node: "n0", datacenter: "dc1" } },
     states,
     trust: pins,
-    syncPin: async (of) => void (await syncNodePin(consul, of, { pins, rotations })),
+    syncPin: async (of) => {
+      await syncNodePin(consul, of, { pins, rotations });
+    },
   });
   /** Publishes a node's records as its sidecar would, with the key of this seed. */
   const write = async (node: string, seed: number, more: Partial<NodeState> = {}): Promise<void> => {

@@ -1,11 +1,11 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { allowsDatacenter } from "../../../../../src/agents/nomad/steering/placement-rules.js";
 
-test("allowsDatacenter: lets * stand for any text", () => {
+test("allowsDatacenter: lets * stand for any text", async () => {
   const property = fc.property(fc.stringMatching(/^[ab*]{1,5}$/), fc.stringMatching(/^[ab]{1,4}$/), (pattern, name) => {
     expect(allowsDatacenter(["other", pattern], name)).toBe(
       new RegExp(`^${pattern.replaceAll("*", ".*")}$`).test(name),
     );
   });
-  fc.assert(property, { seed: 3, numRuns: 1_000 });
+  await fc.assert(property, { seed: 3, numRuns: 1_000 });
 });

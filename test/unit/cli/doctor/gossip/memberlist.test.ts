@@ -1,6 +1,6 @@
 import { createCipheriv } from "node:crypto";
 import { decode, decodeMulti, encode } from "@msgpack/msgpack";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decompressLzw } from "../../../../../src/cli/doctor/gossip/lzw.js";
 import {
   decodeAck,
@@ -73,8 +73,8 @@ function datagramOf({ sequence, coordinate, gossip, isCompressed, hasChecksum, e
 describe("decodeAck", () => {
   const otherKey = Buffer.alloc(32, 7);
 
-  test("finds the ack and its gossip below any layers, with any key of the keyring", () => {
-    fc.assert(
+  test("finds the ack and its gossip below any layers, with any key of the keyring", async () => {
+    await fc.assert(
       fc.property(replies, (reply) => {
         const keys = [otherKey, ...(reply.encryption === null ? [] : [reply.encryption.key])];
         const ack = { sequence: reply.sequence, hasGossip: reply.gossip.length > 0 };
@@ -85,8 +85,8 @@ describe("decodeAck", () => {
     );
   });
 
-  test("never throws for a damaged or truncated reply, and accepts no damaged encrypted one", () => {
-    fc.assert(
+  test("never throws for a damaged or truncated reply, and accepts no damaged encrypted one", async () => {
+    await fc.assert(
       fc.property(replies, fc.nat(), fc.integer({ min: 1, max: 255 }), (reply, at, flipped) => {
         const keys = reply.encryption === null ? [] : [reply.encryption.key];
         const whole = datagramOf(reply);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { LinkIssue } from "../../../../../src/beacon/diagnosis/link-issue.js";
 import type { Incident } from "../../../../../src/beacon/incidents/incident.js";
 import { incidentMessage, summaryMessage } from "../../../../../src/features/incidents/notify/messages.js";
@@ -63,9 +63,9 @@ describe("incidentMessage", () => {
     expect(messageAbout(name).text).toContain(`: ${shown} loses packets.`);
   });
 
-  test("lets no name add a line, a mention, or markup outside of inline code", () => {
+  test("lets no name add a line, a mention, or markup outside of inline code", async () => {
     const unit = fc.constantFrom(..."ab1 .:/@<>!&`*_~[]()#|\\\n\u202e".split(""));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ unit }), (name) => {
         const { text } = messageAbout(name);
         expect(text.split("\n")).toHaveLength(3);

@@ -3,7 +3,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeState, encodeState } from "../../../../../src/beacon/records/codecs/state-codec.js";
 import { projectRoot } from "../../../../../src/runtime/project-root.js";
 import {
@@ -287,13 +287,13 @@ describe("job meta", () => {
     expect(reservedBandwidthKbit(new Map([["ibrl_bandwidth_mbit", text]]))).toBe(kbit);
   });
 
-  test("decodeJobMeta returns valid meta or undefined for arbitrary values, and never throws", () => {
+  test("decodeJobMeta returns valid meta or undefined for arbitrary values, and never throws", async () => {
     const written = encodeJobMeta(META);
     const corrupted = fc.record({
       key: fc.constantFrom(...Object.keys(written)),
       value: fc.oneof(fc.string(), fc.json(), fc.integer().map(String)),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(corrupted, ({ key, value }) => {
         const read = decodeJobMeta(new Map(Object.entries({ ...written, [key]: value })));
         if (read !== undefined)

@@ -241,8 +241,9 @@ function startLeader(more: DeepPartial<PlacementLeaderDeps> = {}): void {
     debug: log,
     info: log,
     error: log,
-    warn: (fields: object, message: string) =>
-      void (message.startsWith("could not check or move") && warned.push(fields)),
+    warn: (fields: object, message: string) => {
+      if (message.startsWith("could not check or move")) warned.push(fields);
+    },
   } as unknown as Logger;
   const read = async <T>(value: T, { index, signal }: BlockingCallOptions = {}) =>
     index === undefined ? consulRead(value) : forever(signal);

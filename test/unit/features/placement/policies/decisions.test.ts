@@ -50,7 +50,11 @@ function someDecisions({ joined = true } = {}) {
 
       clock: { monoMs: () => 0, nowMs: () => state.nowMs },
       metrics: allMetrics({ defaults: false }),
-      logger: { warn: ({ err }: { err?: unknown }) => void (err !== undefined && pruneErrors.push(err)) },
+      logger: {
+        warn: ({ err }: { err?: unknown }) => {
+          if (err !== undefined) pruneErrors.push(err);
+        },
+      },
     }),
   );
   const make = async (second: number, job?: string) => {

@@ -230,8 +230,9 @@ describe("the first `policy put`", () => {
     ];
     const monoMs = () => cluster.time.monoMs();
     // The measurers take longer than the command waits for a problem to end.
-    const sleep = async (ms: number) =>
-      void (await (monoMs() < 100_000 ? cluster.time.pass(ms) : cluster.passSeconds(ms / 1_000)));
+    const sleep = async (ms: number) => {
+      await (monoMs() < 100_000 ? cluster.time.pass(ms) : cluster.passSeconds(ms / 1_000));
+    };
     await awaitRanks(
       { stored: { eligibility }, clock: { monoMs, sleep }, onProgress: () => {} },
       { name: "near-pg", hash: cluster.status.hash! },

@@ -51,7 +51,9 @@ describe("MovePlanner with several jobs", () => {
     const [first] = [addOnNodes("a", [3, 3, 3]), addOnNodes("b", [3, 3, 3])];
     await model.passSeconds(295);
     const pending: typeof first.allocations = [];
-    model.afterCall = () => void (model.calls.length === 1 && pending.push(...first.allocations.splice(-1)));
+    model.afterCall = () => {
+      if (model.calls.length === 1) pending.push(...first.allocations.splice(-1));
+    };
     await model.passSeconds(200);
     expect(model.calls).toEqual(["stop a-0"]);
     first.allocations.push(...pending);

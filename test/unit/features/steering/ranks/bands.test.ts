@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Contender, rankByBands } from "../../../../../src/features/steering/ranks/bands.js";
 import { RANK } from "../../../../../src/features/steering/ranks/rank.js";
 
@@ -64,7 +64,7 @@ describe("rankByBands", () => {
     expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
   });
 
-  test("ties equal nodes and keeps clearly worse ones out of the best band, whatever their past", () => {
+  test("ties equal nodes and keeps clearly worse ones out of the best band, whatever their past", async () => {
     const node = fc.record({ scorePpm: fc.nat(60), rank: fc.constantFrom(undefined, ...Object.values(RANK)) });
     const property = fc.property(fc.array(node, { minLength: 1 }), (nodes) => {
       const ranked = ranksOfScores(nodes).map((rank, i) => ({ rank, score: nodes[i]?.scorePpm ?? NaN }));
@@ -74,6 +74,6 @@ describe("rankByBands", () => {
           if (a.score - b.score >= 2 * TOLERANCE) expect(b.rank).not.toBe(RANK.best);
         }
     });
-    fc.assert(property, { seed: 1 });
+    await fc.assert(property, { seed: 1 });
   });
 });

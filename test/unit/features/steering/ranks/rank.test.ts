@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   isClearlyWorse,
   policyOfAttribute,
@@ -10,12 +10,12 @@ import {
 import { POLICY_NAME_RULE } from "../../../../../src/policy/stored-policy.js";
 
 describe("rankKey", () => {
-  test("gives each policy name a key that Nomad accepts, and from which the name can be read", () => {
+  test("gives each policy name a key that Nomad accepts, and from which the name can be read", async () => {
     const property = fc.property(fc.stringMatching(POLICY_NAME_RULE), (name) => {
       expect(rankKey(name)).toMatch(/^unique\.ibrl\.rank\.[A-Za-z_][\w-]*$/);
       expect(policyOfAttribute(rankAttribute(name))).toBe(name);
     });
-    fc.assert(property, { seed: 1, examples: [["1a"], ["v1.2"], ["a."], ["a_-b"]] });
+    await fc.assert(property, { seed: 1, examples: [["1a"], ["v1.2"], ["a."], ["a_-b"]] });
   });
 });
 

@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Ajv2020 } from "ajv/dist/2020.js";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { CatalogNode, Member, ServiceInstance } from "../../../../../src/agents/consul/api.js";
 import { streamOverGrpc } from "../../../../../src/api/client/grpc-call.js";
 import { BillsDefinition } from "../../../../../src/api/messages/service-definition.js";
@@ -196,7 +196,7 @@ const bill = async (by: Dimension[], range: Partial<BillQuery> = {}, withRemaind
 describe("monthly totals", () => {
   test("have each hour once, in its own month, and every other hour is missing, whenever the sidecar restarts", async () => {
     const hours = fc.array(fc.constantFrom("runs", "runs", "restarts", "is down"), { minLength: 16, maxLength: 16 });
-    const property = fc.asyncProperty(hours, async (plan) => {
+    const property = fc.property(hours, async (plan) => {
       consul = new Consul();
       const node = await new Node("a", 1).report(-9, -8);
       for (const [i, step] of plan.entries()) {

@@ -1,5 +1,5 @@
 /** Checks which counters go into the kernel, how nft's listing is parsed, and that the totals only grow. */
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TrafficAccounts } from "../../../../../src/features/traffic/meter/accounts.js";
 import {
   peerAddresses,
@@ -119,7 +119,7 @@ describe("peerAddresses", () => {
 });
 
 describe("planCounterGroups with invalid or excessive input", () => {
-  test("lets no invalid address or port into an nft command, whoever signed it", () => {
+  test("lets no invalid address or port into an nft command, whoever signed it", async () => {
     const hostile = [
       "10.0.0.1 }; delete table inet x; add element inet x y { 10.0.0.1",
       "fe80::1%eth0",
@@ -128,7 +128,7 @@ describe("planCounterGroups with invalid or excessive input", () => {
       "10.0.0.256",
       "10.0.0.1\n",
     ];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...hostile), fc.constantFrom(0, -1, 65_536, 1.5, Number.NaN, 80), (address, port) => {
         const all = planCounterGroups({
           address: "10.0.0.1",
@@ -265,8 +265,8 @@ describe("TrafficAccounts", () => {
     expect(accounts.update(counts(2, 2), 10_000)).toMatchObject([{ bytesIn: 1, bytesOut: 0, meteredMs: 1_000 }]);
   });
 
-  test("never gives a negative delta, whatever the kernel's counters do", () => {
-    fc.assert(
+  test("never gives a negative delta, whatever the kernel's counters do", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.nat(1e6), fc.nat(1e6), fc.boolean()), { maxLength: 40 }), (reads) => {
         const accounts = new TrafficAccounts();
         accounts.track([counted!]);

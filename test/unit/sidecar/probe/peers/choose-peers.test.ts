@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   choosePeers,
   DEFAULT_PEER_COUNT,
@@ -92,9 +92,9 @@ describe("choosePeers", () => {
     expect(keptInFour / 800).toBeLessThan(0.1);
   });
 
-  test("ignores the order of the members, and whether they include the node itself", () => {
+  test("ignores the order of the members, and whether they include the node itself", async () => {
     const subset = fc.uniqueArray(fc.constantFrom(...members.slice(0, 60)), { maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(subset, fc.integer({ min: 0, max: 1000 }), fc.integer({ min: 0, max: 12 }), (list, epoch, count) => {
         const common = { self: "node-0", seed: "dc1", epoch, count };
         const chosen = choosePeers({ ...common, members: list }, withoutEstimates(list));

@@ -55,7 +55,9 @@ class Node {
         (await send({ peer, port: newPort(), bytes: 60, isNewFlow: true })) === false ? "blocked" : "connected",
       replaceRegularPort: async ({ port: peer }) => void (this.regularPorts[peer] = newPort()),
     };
-    const onResult = (error?: Error): void => void (error && this.errors.push(error));
+    const onResult = (error?: Error): void => {
+      if (error) this.errors.push(error);
+    };
     const onRateLimit = (id: string): void => void this.rateLimits.push(id);
     this.scanner = new Scanner({ network, clock, random, intervalMs: 1_000, onResult, onRateLimit });
     this.scanner.setTargets(

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { setImmediate } from "node:timers/promises";
 import { jest } from "@jest/globals";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { systemClock } from "../../../../../src/runtime/clock.js";
 import { resolveSettings } from "../../../../../src/settings.js";
 import { DEFAULT_PROBE_SETTINGS, type ProbeEndpoint } from "../../../../../src/sidecar/probe/probe-settings.js";
@@ -104,8 +104,8 @@ async function loopbackLink() {
 const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
 describe("scan-packet", () => {
-  test("encodes the probe's number and the requested rounds in a 32-bit sequence number", () => {
-    fc.assert(
+  test("encodes the probe's number and the requested rounds in a 32-bit sequence number", async () => {
+    await fc.assert(
       fc.property(fc.nat(SCAN_NUMBER_MODULUS - 1), fc.nat(MAX_REQUESTED_SCAN_ROUNDS), (number, rounds) => {
         const decoded = decodeSenderPacket(probeOf(encodeScanSequence(number, rounds)), KEY);
         const sequence = decoded.ok ? decoded.packet.sequence : NaN;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { CLOCK_ERROR_ESTIMATE } from "../../../../../src/sidecar/probe/stamp/stamp-packet.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "../../../../../src/sidecar/probe/stamp/ntp-time.js";
 
@@ -13,8 +13,8 @@ describe("ntpFromUnixNs", () => {
 });
 
 describe("timestampDifferenceNs", () => {
-  test("is exact to the nanosecond, in both orders and across the end of an era", () => {
-    fc.assert(
+  test("is exact to the nanosecond, in both orders and across the end of an era", async () => {
+    await fc.assert(
       fc.property(unixNs, fc.bigInt({ min: 0n, max: 10n ** 12n }), (time, later) => {
         const [a, b] = [ntpFromUnixNs(time), ntpFromUnixNs(time + later)];
         expect(timestampDifferenceNs(b, a, CLOCK_ERROR_ESTIMATE)).toBe(later);

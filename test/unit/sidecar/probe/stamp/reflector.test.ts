@@ -1,6 +1,6 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   DEFAULT_PROBE_SETTINGS,
   type KnownSender,
@@ -222,9 +222,9 @@ describe("Reflector", () => {
     expect(reflector.sessionCount).toBe(0);
   });
 
-  test("an answer is exactly as long as its probe, whatever the packet", () => {
+  test("an answer is exactly as long as its probe, whatever the packet", async () => {
     const { send } = bench([known], { burst: 1e6, answersPerSecond: 1e6 });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 1600, size: "max" }), (bytes) => {
         const result = send(bytes);
         if (result.ok) expect(result.reply).toHaveLength(bytes.length);

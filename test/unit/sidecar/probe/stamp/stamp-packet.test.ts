@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { AUTHENTICATED, UNAUTHENTICATED } from "../../../../../src/sidecar/probe/stamp/stamp-layout.js";
 import {
   decodeReflectorPacket,
@@ -123,8 +123,8 @@ const reflectorPacket = fc.record({
 const optionalKey = fc.option(fc.uint8Array({ minLength: 16, maxLength: 64 }), { nil: undefined });
 
 describe("stamp-packet", () => {
-  test("decodes every encoded packet to the same fields", () => {
-    fc.assert(
+  test("decodes every encoded packet to the same fields", async () => {
+    await fc.assert(
       fc.property(
         senderPacket,
         reflectorPacket,
@@ -144,9 +144,9 @@ describe("stamp-packet", () => {
     );
   });
 
-  test("returns a packet or a reason for any bytes, and never throws", () => {
+  test("returns a packet or a reason for any bytes, and never throws", async () => {
     const reasons = ["short", "long", "bad-hmac", "malformed"];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 1600, size: "max" }), optionalKey, (bytes, key) => {
         for (const decoded of [decodeSenderPacket(bytes, key), decodeReflectorPacket(bytes, key)]) {
           expect(decoded.ok || reasons.includes(decoded.reason)).toBe(true);

@@ -46,7 +46,13 @@ async function start(
     { level: "error" },
     { write: (line: string) => void problems.push((JSON.parse(line) as { reason: string }).reason) },
   );
-  const clock = { ...manualClock(1_795_000_000_000), sleep: async () => void (--looks > 0 ? (at = {}) : stop.abort()) };
+  const clock = {
+    ...manualClock(1_795_000_000_000),
+    sleep: async () => {
+      if (--looks > 0) at = {};
+      else stop.abort();
+    },
+  };
   const pin = new OwnPin({ terms: NO_TERMS, consul: kv, self, trust: pins });
   const announce = pin.publishRotation.bind(pin);
   pin.publishRotation = async (...args) => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { EventDeduplicator, AGENT_EVENT_BUFFER_SIZE } from "../../../../../src/sidecar/watch/cluster/event-feed.js";
 
 const event = (n: number) => ({ id: `id-${n}`, name: "e", payload: new Uint8Array(0) });
@@ -64,9 +64,9 @@ describe("EventDeduplicator", () => {
     ).toEqual([event(10_000 - 8 * AGENT_EVENT_BUFFER_SIZE)]);
   });
 
-  it("returns each event once and reports each overflow, for any timing of events and reads", () => {
+  it("returns each event once and reports each overflow, for any timing of events and reads", async () => {
     const bursts = fc.array(fc.integer({ min: 0, max: 2 * AGENT_EVENT_BUFFER_SIZE }), { maxLength: 40 });
-    fc.assert(
+    await fc.assert(
       fc.property(bursts, fc.array(fc.nat({ max: AGENT_EVENT_BUFFER_SIZE - 1 })), (arrivals, repeated) => {
         const window = new EventDeduplicator();
         const given = new Set<string>();

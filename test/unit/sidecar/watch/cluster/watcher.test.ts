@@ -105,7 +105,9 @@ function createWatcher(cluster: Cluster) {
     observer: {
       catalogRead: (error) => (error === undefined ? onRead() : told.push("catalog")),
 
-      pinsRead: (error) => void (error === undefined || told.push((error as ConsulError).code)),
+      pinsRead: (error) => {
+        if (error !== undefined) told.push((error as ConsulError).code);
+      },
       followed: () => {},
     },
   });
@@ -113,7 +115,9 @@ function createWatcher(cluster: Cluster) {
   const after = async (reads: number, node = "n1") => {
     const ending = new AbortController();
     let left = reads;
-    onRead = () => void ((left -= 1) === 0 && ending.abort());
+    onRead = () => {
+      if ((left -= 1) === 0) ending.abort();
+    };
     await watcher.run(ending.signal);
     return registry.trustOf(node, clock.monoMs());
   };

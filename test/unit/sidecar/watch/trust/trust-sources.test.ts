@@ -149,7 +149,11 @@ describe("AllowListWatch", () => {
       file: () => (file === null ? null : Buffer.from(file)),
       metrics: createMetrics({ defaults: false }),
       logger: { info: say, warn: say, error: say },
-      health: { onResult: (error) => void (error === undefined || seen.push((error as ConsulError).code)) },
+      health: {
+        onResult: (error) => {
+          if (error !== undefined) seen.push((error as ConsulError).code);
+        },
+      },
       self: { nodeRef: { node: "n1", datacenter: "dc1" }, cadence: { catalogReadMs: 0 } },
     }).run(ending.signal);
     return { seen, serial: lists.current?.record.serial, kept: kept.document };
