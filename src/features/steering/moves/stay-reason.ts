@@ -157,9 +157,11 @@ const REASONS = {
     "unmeasured-node": ({ node }: { node: string }) =>
       `Rebalancing is on hold, because the sidecar of ${node} does not show whether that node is healthy. ` +
       "`hypercore cluster metrics` shows why.",
-    "network-fault": () =>
-      "Rebalancing is on hold during and shortly after a network fault that affects the job's clients. " +
-      "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add NODE --accept`.",
+    "network-fault": ({ untilMs }: { untilMs?: number }, nowMs) =>
+      untilMs === undefined
+        ? "Rebalancing is on hold during a network fault that affects the job's clients. " +
+          "`hypercore cluster faults` describes it. If it will not be repaired, accept it with `hypercore silence add NODE --accept`."
+        : `Rebalancing waits until ${formatUtcTime(untilMs, nowMs)} UTC, because a network fault has just ended.`,
     "waiting-to-rebalance": ({ untilMs, node }: { untilMs: number; node: string | undefined }, nowMs) =>
       `IBRL rebalances the group after ${formatUtcTime(untilMs, nowMs)} UTC, ` +
       (node === undefined ? "if it stays uneven." : `if ${node} stays healthy until then.`),

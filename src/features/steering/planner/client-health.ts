@@ -27,8 +27,8 @@ interface Observed {
   condition: NodeCondition | undefined;
   /** The time at which a drain was last seen. */
   drained: Since | undefined;
-  /** The monotonic time at which its node last shared a fault with others. */
-  sharedFaultAtMs: number;
+  /** The time at which its node last shared a fault with others. */
+  sharedFault: Since | undefined;
   byPolicy: Map<string, History>;
 }
 
@@ -73,8 +73,8 @@ export class ClientHealth {
         const state = isDrained ? "drain" : stateOf(client, policy, condition, before);
         byPolicy.set(policy, historyAfter(before, state, now));
       }
-      const sharedFaultAtMs = condition?.sharesFault ? now.sinceMonoMs : (last?.sharedFaultAtMs ?? -Infinity);
-      return { client, condition, drained: isDrained ? now : last?.drained, sharedFaultAtMs, byPolicy };
+      const sharedFault = condition?.sharesFault ? now : last?.sharedFault;
+      return { client, condition, drained: isDrained ? now : last?.drained, sharedFault, byPolicy };
     };
     const byId = new Map(clients.map((client) => [client.id, observe(client)]));
     this.#purged = this.drains().filter(
@@ -111,9 +111,10 @@ export class ClientHealth {
     return condition === "bad" || isUnfit;
   }
 
-  /** Returns the monotonic time at which a fault for which no single node is to blame last affected the client. */
-  sharedFaultAtMs(clientId: string): number {
-    return this.#byId.get(clientId)?.sharedFaultAtMs ?? -Infinity;
+  /** Returns when a fault for which no single node is to blame last affected the client, and whether it still does. */
+  sharedFaultOf(clientId: string): { seen: Since; isOngoing: boolean } | undefined {
+    const { sharedFault: seen, condition } = this.#byId.get(clientId) ?? {};
+    return seen && { seen, isOngoing: condition?.sharesFault === true };
   }
 
   /** Returns the last drain of each client that has had one. */

@@ -80,6 +80,8 @@ export interface MoveFacts {
 
 /** With these reasons, only time has to pass. */
 const COUNTDOWNS = new Set(["waiting", "waiting-to-spread", "waiting-to-rebalance", "rebalancing-missed"]);
+/** These reasons get a time once their cause has ended, and are countdowns from then on. */
+const AFTERMATHS = new Set(["draining", "network-fault"]);
 
 export const NOT_PLANNED: Reason = { code: "not-planned", text: "The placement leader has planned no move so far." };
 
@@ -96,7 +98,9 @@ export function moveStateOf(facts: MoveFacts): MoveState {
   if (mode === DRY_RUN) return { code: "dry-run" };
   if (facts.isPaused) return { code: "paused" };
   if (stays.some(({ reason }) => reason.code === "moving")) return { code: "moving" };
-  const due = hold ? undefined : stays.find(({ reason }) => COUNTDOWNS.has(reason.code));
+  const isCountdown = ({ reason: { code }, untilMs }: (typeof stays)[number]) =>
+    COUNTDOWNS.has(code) || (AFTERMATHS.has(code) && untilMs !== undefined);
+  const due = hold ? undefined : stays.find(isCountdown);
   if (due) return { code: "due", reason: due.reason, ...(due.untilMs !== undefined && { atMs: due.untilMs }) };
   const reason = hold ?? stays[0]?.reason ?? (wouldGainFromMove(balance) ? NOT_PLANNED : undefined);
   return reason === undefined ? { code: "idle" } : { code: "waiting", reason };

@@ -71,7 +71,7 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   const disturbances = [
     ...drainsOf(clients, around).filter(({ client }) => usable([client]).length > 0),
     ...[...choosable, ...used].filter(({ id }) => health.isSuspect(id)).map(unjudged),
-    ...clients.map((client) => sharedFaultOf(client, around)),
+    ...clients.flatMap((client) => sharedFaultOf(client, around)),
     ...unprovenOf(clients, policy, around),
   ];
   const lasting = disturbances
@@ -104,8 +104,12 @@ function unjudged(client: RankedClient): Disturbance {
   return { client, endMs: Infinity, reason: { code: "unmeasured-node", node: nameOf(client) } };
 }
 
-function sharedFaultOf(client: RankedClient, { health, delays }: Surroundings): Disturbance {
-  return { client, endMs: health.sharedFaultAtMs(client.id) + delays.usualMs, reason: { code: "network-fault" } };
+function sharedFaultOf(client: RankedClient, { health, delays }: Surroundings): Disturbance | [] {
+  const fault = health.sharedFaultOf(client.id);
+  if (fault === undefined) return [];
+  const { seen, isOngoing } = fault;
+  const end = isOngoing ? {} : { untilMs: seen.sinceMs + delays.usualMs };
+  return { client, endMs: seen.sinceMonoMs + delays.usualMs, reason: { code: "network-fault", ...end } };
 }
 
 /**

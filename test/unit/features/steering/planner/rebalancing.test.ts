@@ -341,11 +341,13 @@ describe("rebalancing waits", () => {
   });
 
   test("during a fault for which no single node is to blame, and for five minutes after it", async () => {
-    const { model, nodesAfterMinutes } = cluster(UNEVEN);
+    const { model, nodesAfterMinutes, reason } = cluster(UNEVEN);
     for (const n of [4, 5, 6]) model.hosts.get(`node-${n}`)!.sharesFault = true;
     expect([await nodesAfterMinutes(20), await model.stayCodes()]).toEqual([UNEVEN.onNodes, ["network-fault"]]);
+    expect(await reason()).toContain("on hold during a network fault");
     for (const n of [4, 5, 6]) model.setNode(n, "good");
     expect(await nodesAfterMinutes(4.5)).toEqual(UNEVEN.onNodes);
+    expect(await reason()).toMatch(/^Rebalancing waits until \S+ UTC, because a network fault has just ended/);
     expect(await nodesAfterMinutes(3)).toEqual(ONE_ON_EACH);
   });
 

@@ -33,7 +33,10 @@ describe("moveStateOf", () => {
     ["moves soon", { stays: [stay("waiting-to-rebalance")] }],
     ["moves soon", { stays: [stay("waiting", -1)] }],
     ["waits: deployment", { hold: DEPLOYING, stays: [stay("waiting", 5)] }],
-    ["waits: drain", { stays: [stay("draining", 2)] }],
+    ["waits: drain", { stays: [stay("draining")] }],
+    ["moves at 12:02:00 UTC", { stays: [stay("draining", 2)] }],
+    ["waits: network fault", { stays: [stay("network-fault")] }],
+    ["moves at 12:04:00 UTC", { stays: [stay("network-fault", 4)] }],
     ["waits: no move planned", { balance: "crowded" }],
     ["moving", { isMoving: true, hold: DEPLOYING }],
   ])("says %j for %j", (words, facts) => {
