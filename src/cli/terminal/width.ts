@@ -7,9 +7,8 @@ import { eastAsianWidth } from "get-east-asian-width";
 /** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← → ↔. */
 const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192\u2194]*$/;
 const EMOJI = /^\p{Emoji_Presentation}|^\p{Emoji}(\ufe0f|\u20e3|\p{Emoji_Modifier})|\u200d\p{Extended_Pictographic}/u;
-const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}]/gu;
-/** After the first character of a grapheme, only spacing marks and halfwidth forms take more columns. */
-const SPACING_CHARACTER = /[\p{Mc}\uff00-\uffef]/u;
+/** The last range has the vowels and final consonants of Hangul, which share a cell with the letter before them. */
+const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}\u1160-\u11ff]/gu;
 
 /** The segmenter is created on first use, because it is slow to create and rarely needed. */
 let segmenter: Intl.Segmenter | undefined;
@@ -30,9 +29,10 @@ export function visibleWidth(text: string): number {
 
 function graphemeWidth(grapheme: string): number {
   if (EMOJI.test(grapheme)) return 2;
-  return Array.from(grapheme.replace(ZERO_WIDTH, ""))
-    .filter((character, index) => index === 0 || SPACING_CHARACTER.test(character))
-    .reduce((width, character) => width + eastAsianWidth(character.codePointAt(0) ?? 0), 0);
+  return Array.from(grapheme.replace(ZERO_WIDTH, "")).reduce(
+    (width, character) => width + eastAsianWidth(character.codePointAt(0) ?? 0),
+    0,
+  );
 }
 
 /** Pads the text with spaces to the width `columns`. Longer text is returned unchanged. */
