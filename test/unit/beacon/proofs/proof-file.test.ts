@@ -67,7 +67,7 @@ const OTHER: { [F in keyof Required<ProofSegment>]: ProofSegment[F] } = {
 };
 
 /** Asserts that changing any byte fails verification, unless the parsed JSON stays the same, as with whitespace. */
-async function expectAllCovered(file: ProofFile): void {
+async function expectAllCovered(file: ProofFile): Promise<void> {
   const text = Buffer.from(serializeProofFile(file));
   await fc.assert(
     fc.property(fc.nat(text.length - 1), fc.integer({ min: 1, max: 255 }), (at, by) => {

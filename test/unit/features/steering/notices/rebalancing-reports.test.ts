@@ -114,7 +114,7 @@ describe("RebalancingReports", () => {
     cluster.stays = [waits("queue", { code: "sticky-disk" })];
     expect((await cluster.reportsWithin(1))[0]?.slice(1)).toEqual([
       "1 job is still uneven.",
-      "shop/queue: The group's ephemeral disk is sticky or migrates.",
+      "shop/queue: The group's ephemeral disk is sticky or migrates. If its data may be lost, remove those two settings.",
     ]);
   });
 
