@@ -819,7 +819,8 @@ describe("web UI, tab Placement", () => {
 
   test("draws one policy at a time, and shows README's commands for one without jobs", async () => {
     const jobs = [{ id: "video", hosts: [1, 3, 4], policy: "cost-optimized" }];
-    await withPage(inTwoZones({ jobs }), async (page) => {
+    const statuses = [databaseOn(4, "zone-b"), { policy: "cost-optimized", warnings: [] }];
+    await withPage(inTwoZones({ jobs, statuses }), async (page) => {
       await openTab(page);
       await heading(page, "2 of 3 allocations run on the best nodes by policy cost-optimized.");
       expect(await page.getByText(/^price \$/).count()).toBe(4);

@@ -59,6 +59,7 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
       />
     );
   const found = matchingRows(rows, filter.value);
+  const isTargetUnused = picture.target !== undefined && rows.every(({ policy }) => policy !== picture.policy);
   return (
     <>
       {(Math.max(rows.length, moves.length) >= MIN_ROWS_TO_FILTER || filter.value !== "") && (
@@ -71,7 +72,8 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
         </p>
       ))}
       <Zones {...picture} labels={found.length < rows.length ? found.map(({ label }) => label) : undefined} />
-      {rows.length > 0 ? <JobTable found={found} total={rows.length} /> : scope !== "none" && <FirstSteps />}
+      {rows.length > 0 ? <JobTable found={found} total={rows.length} /> : scope !== "none" && <HowToRebalance />}
+      {scope !== "none" && (rows.length === 0 || isTargetUnused) && <HowToFollow />}
       <MoveTable moves={moves} filter={filter.value} />
     </>
   );
@@ -117,13 +119,20 @@ function rankWarnings(picture: Picture): readonly string[] {
   return homeRanks.length > 0 && !homeRanks.includes(RANK.best) ? [lag, ...warnings] : warnings;
 }
 
-function FirstSteps() {
+function HowToRebalance() {
   return (
     <>
       <h3>Rebalance your jobs</h3>
       <p>
         <Sentence text="Run `hypercore install --rebalance NAMESPACE`. IBRL then spreads that namespace's jobs out again after an outage." />
       </p>
+    </>
+  );
+}
+
+function HowToFollow() {
+  return (
+    <>
       <h3>Put a job beside its database</h3>
       <p>
         <Sentence text="Replace `primary.postgres` with your database's `TAG.SERVICE` in Consul." />
