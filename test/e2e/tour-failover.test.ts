@@ -21,7 +21,7 @@ testUnless(missing("chromium"))(
       await dev.untilPrinted("Ctrl-C stops the cluster");
       const page = await browser.newPage();
       page.setDefaultTimeout(STEP_TIMEOUT_MS);
-      const see = (text: string | RegExp) => page.getByText(text, { exact: true }).first().waitFor();
+      const see = (text: string) => page.getByText(text, { exact: true }).first().waitFor();
 
       await page.goto(/http:\S+#placement/.exec(dev.output)?.[0] ?? "");
       await see("primary.postgres is in zone-a. No job follows the policy near-pg.");
@@ -29,7 +29,9 @@ testUnless(missing("chromium"))(
       await see("2 of 3 allocations run beside primary.postgres in zone-a.");
       // Other local clusters may run at the same time.
       await run(`${failOver} DIRECTORY`);
-      await see(/ beside primary\.postgres in zone-b\. One allocation is moving\.$/);
+      await page
+        .getByRole("heading", { name: / beside primary\.postgres in zone-b\. One allocation is moving\.$/ })
+        .waitFor();
       await see("2 of 3 allocations run beside primary.postgres in zone-b.");
       await page
         .locator(".moves tr", { hasText: /api.*too few near the target/ })

@@ -337,10 +337,15 @@ testUnless(missing("nft", "curl", "chromium") ?? (await whyNoNamespaces()))(
       const page = await browser.newPage();
       await page.goto(`http://${address}/#traffic`);
       await page.getByRole("cell", { name: "server-28080" }).waitFor();
-      const { total, missing: times } = await usage("--since", "this-month", "--by", "job");
+      const { total, rows, missing: times } = await usage("--since", "this-month", "--by", "job");
       // The nodes started after the month did. No job ran on them before that, so this gap leaves the bill complete.
       expect(times.map(({ reason }) => reason)).toContain("not-started");
-      expect(/Missing:|is incomplete/.test(await page.locator(".bill").innerText())).toBe(total.incomplete);
+      const text = await page.locator(".bill").innerText();
+      expect([total.incomplete, text.includes("Missing:")]).toEqual([false, false]);
+      // The total and each row have a plus sign exactly if they are incomplete in the command's output.
+      expect(text.match(/\$[\d.]+\*?\+?/g)?.map((amount) => amount.endsWith("+"))).toEqual(
+        [total, ...rows].map(({ incomplete }) => incomplete),
+      );
     } finally {
       await browser.close();
     }
