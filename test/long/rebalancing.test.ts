@@ -262,7 +262,11 @@ step(
     expect(await runningAllocations(SIX)).toEqual(allocations);
     await expectZones(SIX, /^aabbcc$/);
     await sleep(ROUTES_SETTLE_MS);
-    expect(await leaderAllocation()).not.toBe(leader);
+    const successor = await leaderAllocation();
+    expect(successor).not.toBe(leader);
+    // The node's agent can come first, if its full sync falls into these seconds.
+    const log = await lab.run(`nomad alloc logs -stderr ${successor}`);
+    note(`the mark was removed by ${log.includes("back into Consul's rotation") ? "the next leader" : "its agent"}`);
     expect([failuresSince(firstCall), await markedServices(), await zonesOf(PAIR)]).toEqual([[], [], "aa"]);
   },
 );
