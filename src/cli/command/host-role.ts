@@ -10,6 +10,8 @@ import { agentHostOf, isOtherHost } from "./other-host.js";
 const AGENT_TIMEOUT_MS = 2_000;
 const GOSSIP_PORT = 8_301;
 const MAX_SYSTEM_UID = 999;
+/** Matches 127.0.0.0/8 and ::1 as the kernel prints them, in little-endian words. */
+const LOOPBACK_SOCKET = /^([\dA-F]{6}7F|0{24}01000000):/;
 
 /**
  * A `workstation` has its Consul on another host, also behind a tunnel. A `nomad-workstation` has no Consul, and its
@@ -19,27 +21,31 @@ export type HostRole = "node" | "workstation" | "nomad-workstation" | "unknown";
 
 /** Never rejects. `readSockets` returns Linux's tables of UDP sockets. */
 export async function findHostRole(env: Environment, readSockets = readUdpSockets): Promise<HostRole> {
+  // The usual node needs no call to Consul, which costs a tenth of a short command. The local cluster gossips on loopback.
+  if (!env["CONSUL_HTTP_ADDR"] && gossipSockets(readSockets()).some((one) => one.isTrusted && !one.isLoopback))
+    return "node";
   if (await resolvesToOtherHost(agentHostOf(env, "CONSUL_HTTP_ADDR"))) return "workstation";
   try {
     return (await runsHere(await readAgent(env))) ? "node" : "workstation";
   } catch (error) {
     // A node's user often has only a Nomad token, so that Consul refuses to describe its agent.
-    const owners = gossipPortOwners(readSockets());
-    // Another user could open that port too.
-    if (owners.some((uid) => uid <= MAX_SYSTEM_UID || uid === process.getuid?.())) return "node";
+    const sockets = gossipSockets(readSockets());
+    if (sockets.some(({ isTrusted }) => isTrusted)) return "node";
     const { code, fields } = error as Partial<AgentError>;
     // An agent has responded, but none runs here.
-    if (code === "permission" && owners.length === 0) return "workstation";
+    if (code === "permission" && sockets.length === 0) return "workstation";
     const lacksConsul = ["ECONNREFUSED", "ENOENT"].includes(fields?.errno ?? "");
     return lacksConsul && (await resolvesToOtherHost(agentHostOf(env, "NOMAD_ADDR"))) ? "nomad-workstation" : "unknown";
   }
 }
 
-/** Returns the IDs of the users that have Consul's gossip port open, which no tunnel does. */
-function gossipPortOwners(table: string): number[] {
+/** No tunnel opens Consul's gossip port. Another user could, so only a system account and the caller are trusted. */
+function gossipSockets(table: string): { isTrusted: boolean; isLoopback: boolean }[] {
   return table.split("\n").flatMap((line) => {
     const { 1: local = "", 7: uid } = line.trim().split(/\s+/);
-    return Number.parseInt(local.slice(-4), 16) === GOSSIP_PORT ? Number(uid) : [];
+    if (Number.parseInt(local.slice(-4), 16) !== GOSSIP_PORT) return [];
+    const isTrusted = Number(uid) <= MAX_SYSTEM_UID || Number(uid) === process.getuid?.();
+    return { isTrusted, isLoopback: LOOPBACK_SOCKET.test(local) };
   });
 }
 

@@ -27,6 +27,15 @@ describe("findHostRole", () => {
     expect(await findHostRole(env, () => table)).toBe(role);
   });
 
+  test("without CONSUL_HTTP_ADDR, a system account's gossip port on the network makes a node", async () => {
+    expect(await findHostRole({ NOMAD_ADDR: FAR_NOMAD }, () => socket(8_301, CONSUL_UID))).toBe("node");
+  });
+
+  test("a Consul on another host makes a workstation, although an agent gossips here", async () => {
+    const env = { CONSUL_HTTP_ADDR: "203.0.113.41:8500" };
+    expect(await findHostRole(env, () => socket(8_301, CONSUL_UID))).toBe("workstation");
+  });
+
   test.each([
     [{ CONSUL_HTTP_ADDR: CLOSED_PORT, NOMAD_ADDR: FAR_NOMAD }, "nomad-workstation"],
     [{ CONSUL_HTTP_ADDR: "unix:///nowhere/consul.sock", NOMAD_ADDR: FAR_NOMAD }, "nomad-workstation"],
