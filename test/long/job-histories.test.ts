@@ -30,15 +30,18 @@ testUnless(whyNoNewerNomad).each([0, 150, 300, 450])(
 );
 
 testUnless(whyNoNewerNomad ?? whyNoRelease(RELEASE_0_14))(
-  "playHistories: finds the harmful writes and the needless holds of release 0.14",
+  "playHistories: finds the harmful writes and the needless reverts of release 0.14",
   async () => {
     const folder = testRunFolder();
     try {
       const module = join(await builtRelease(folder, RELEASE_0_14), "dist/agents/nomad/connect.js");
       const { connectNomad } = await import(pathToFileURL(module).href);
-      const { harms, needlessHolds } = await playHistories([...HARMFUL_HISTORIES, ...HEALTHY_HISTORIES], connectNomad);
+      const { harms, needlessReverts } = await playHistories(
+        [...HARMFUL_HISTORIES, ...HEALTHY_HISTORIES],
+        connectNomad,
+      );
       expect([...harms.keys()].sort()).toEqual(HARMFUL_HISTORIES.map(({ name }) => name).sort());
-      expect([...needlessHolds.keys()].sort()).toEqual(HEALTHY_HISTORIES.map(({ name }) => name).sort());
+      expect([...needlessReverts.keys()].sort()).toEqual(HEALTHY_HISTORIES.map(({ name }) => name).sort());
     } finally {
       await folder.remove();
     }

@@ -27,6 +27,8 @@ export interface JobShape {
   /** With a second group, which no update changes. */
   hasSecondGroup: boolean;
   maxParallel: number;
+  /** True if the job has the same `update` block as its groups. Otherwise, its own limit is Nomad's default of one. */
+  hasUpdateInJob: boolean;
   hasCanaries: boolean;
   autoReverts: boolean;
   /** Without a progress deadline, the first unhealthy allocation fails the deployment. */
@@ -51,6 +53,7 @@ const PLAIN_SERVICE: JobShape = {
   type: "service",
   hasSecondGroup: false,
   maxParallel: 1,
+  hasUpdateInJob: true,
   hasCanaries: false,
   autoReverts: false,
   hasProgressDeadline: false,
@@ -69,7 +72,7 @@ export const HARMFUL_HISTORIES: readonly JobHistory[] = [
   },
 ];
 
-/** All updates of these jobs succeed, but an older version runs for a while. */
+/** No update of these jobs fails, but an older version runs for a while. None may get the advice to revert. */
 export const HEALTHY_HISTORIES: readonly JobHistory[] = [
   {
     name: "updated-in-a-drain",
@@ -102,17 +105,13 @@ export function generateHistory(seed: number, rounds: number): JobHistory {
   const shape = generateShape(random);
   // In a third of the histories nothing goes wrong, so that needless holds show.
   const isLucky = random() < 1 / 3;
-  // Nobody learns that a system job hangs on an old client, which does not judge its health.
-  const outcomes = (isLucky ? GOOD_OUTCOMES : OUTCOMES).filter((one) => !shape.hasOldClient || one !== "hangs");
-  // Without a deployment, a release that works only on its first client looks like a good one (see systemState).
-  const hasNoJudge = shape.hasOldClient && shape.maxParallel > 0;
-  const judgeable = outcomes.map((one) => (hasNoJudge && one === "crashes on most clients" ? "crashes" : one));
+  const outcomes = isLucky ? GOOD_OUTCOMES : OUTCOMES;
   const events: HistoryEvent[] = [];
   while (events.length < rounds) {
     const hasUpdate = events.some((event) => typeof event === "object");
     const hasDrain = events.some((event) => typeof event === "string" && event.startsWith("drain"));
     const draw = random();
-    if (draw < (hasUpdate ? 0.2 : 0.75)) events.push({ update: pick(judgeable, random) });
+    if (draw < (hasUpdate ? 0.2 : 0.75)) events.push({ update: pick(outcomes, random) });
     else if (hasUpdate && draw < 0.7) events.push(pick(isLucky ? IN_GOOD_UPDATE : IN_ANY_UPDATE, random));
     else events.push(pick(hasDrain ? [...CHORES, ...AFTER_DRAIN, ...AFTER_DRAIN] : CHORES, random));
   }
@@ -125,6 +124,7 @@ function generateShape(random: Random): JobShape {
   return {
     type,
     maxParallel,
+    hasUpdateInJob: random() < 0.5,
     hasSecondGroup: random() < 0.25,
     hasCanaries: maxParallel > 0 && random() < 0.35,
     autoReverts: random() < 0.25,

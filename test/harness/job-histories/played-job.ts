@@ -32,6 +32,9 @@ export class PlayedJob {
   /** A revert and a change in place give the same release a new version. */
   readonly #releaseByVersion = new Map<number, Release>();
   #wasInterrupted = false;
+  #wanted = FIRST_RELEASE;
+  /** Nomad never places a release if its deployment has adopted the last one's canary, on a draining client. */
+  #isUnplaced = false;
   #drained: ImitatedClient | undefined;
   /** The IDs of the allocations whose health deadline or `min_healthy_time` has passed. */
   #aged = new Set<string>();
@@ -49,17 +52,20 @@ export class PlayedJob {
   }
 
   get haveAllUpdatesSucceeded(): boolean {
-    return !this.#wasInterrupted && this.#releases.every(isGood);
+    return !this.#wasInterrupted && !this.#isUnplaced && this.#releases.every(isGood);
   }
 
-  get getsNoDeployments(): boolean {
-    return this.history.shape.maxParallel === 0 || this.history.shape.hasOldClient;
-  }
-
-  /** Without a deployment, nothing tells a slow release from one that hangs until a client has judged it. */
+  /**
+   * Without a deployment, Nomad halts a system job's rolling update after the first client. Nor does anything tell a slow
+   * release from one that hangs, until a client has judged it.
+   */
   get isOutcomeOpen(): boolean {
+    const { type, maxParallel, hasUpdateInJob, hasOldClient } = this.history.shape;
+    if (maxParallel > 0 && !hasOldClient) return false;
+    const isRolling = type === "system" && (maxParallel > 0 || !hasUpdateInJob);
+    const versions = new Set(this.allocations.filter(isRunning).map(({ JobVersion }) => JobVersion));
     const isJudged = ({ NodeID }: Allocation) => !this.#clientOf(NodeID).isOld;
-    return this.getsNoDeployments && this.allocations.some((one) => isAwaitingHealth(one) && isJudged(one));
+    return (isRolling && versions.size > 1) || this.allocations.some((one) => isAwaitingHealth(one) && isJudged(one));
   }
 
   async start(): Promise<void> {
@@ -75,7 +81,8 @@ export class PlayedJob {
     const job = await api<Job>(`job/${id}`);
     const drained = `node/${this.clients[0]?.id}/drain`;
     if (typeof event === "object") {
-      const number = this.#releases.push({ outcome: event.update, isRejected: false }) - 1;
+      this.#wanted = { outcome: event.update, isRejected: false };
+      const number = this.#releases.push(this.#wanted) - 1;
       return api("jobs", { Job: this.#job(number) });
     }
     switch (event) {
@@ -88,6 +95,7 @@ export class PlayedJob {
           Count: (job.TaskGroups[0]?.Count ?? 0) + 1,
         });
       case "revert":
+        this.#wanted = FIRST_RELEASE;
         return this.#attempt(`job/${id}/revert`, { JobID: id, JobVersion: 0 });
       case "time passes":
         this.#aged = new Set(this.allocations.map(({ ID }) => ID));
@@ -117,19 +125,21 @@ export class PlayedJob {
       await client.tend(one, outcome, this.#aged.has(one.ID));
     };
     await Promise.all(this.allocations.map(tendOne));
+    this.#isUnplaced = this.allocations.every(
+      ({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted,
+    );
   }
 
   /**
-   * Returns the harm that lies between `before` and the present. Nomad leaves even a good update half done if it makes no
-   * deployment, or if it skips a draining client. Any evaluation continues such an update, which is no harm.
+   * Returns the harm that lies between `before` and the present. Nomad's update skips a draining client. Any later
+   * evaluation gives that client a good release too, which is no harm.
    */
   async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
     const now = await this.server.api<Allocation[]>(`job/${this.id}/allocations`);
     const job = await this.server.api<Job>(`job/${this.id}`);
     const release = this.#releases[releaseNumberOf(job)] as Release;
     const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
-    const isLeftOver = ({ NodeID }: Allocation) => this.getsNoDeployments || NodeID === this.#drained?.id;
-    const mayStop = isGood(release) ? outdated.filter(isLeftOver) : [];
+    const mayStop = isGood(release) ? outdated.filter(({ NodeID }) => NodeID === this.#drained?.id) : [];
     const stopped = before.filter(
       (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",
     );
@@ -196,7 +206,7 @@ export class PlayedJob {
       ...(this.#releases[number]?.outcome === "fits nowhere" && { Constraints: [onClient("no-such-node")] }),
     });
     const TaskGroups = [group("web", release), ...(hasSecondGroup ? [group("cache", 0)] : [])];
-    return { ID: this.id, Type: type, Datacenters: [this.id], TaskGroups };
+    return { ID: this.id, Type: type, Datacenters: [this.id], TaskGroups, ...(shape.hasUpdateInJob && { Update }) };
   }
 
   /** A drain lasts until the client's batch jobs have ended. */

@@ -16,6 +16,7 @@ import {
   judgeUpdate,
   NO_UNUSUAL_CLIENTS,
   reaches,
+  replacesAllAtOnce,
   type StuckJob,
   type UnusualClients,
   wantsDeployments,
@@ -132,6 +133,7 @@ const updatedJob = json.object({
   version: json.at("Version", json.count),
   canaryGroups: json.at("", json.mapped(json.anyObject, canaryGroupsOf)),
   wantsDeployments: json.at("", json.mapped(json.anyObject, wantsDeployments)),
+  replacesAllAtOnce: json.at("", json.mapped(json.anyObject, replacesAllAtOnce)),
   pool: json.at("NodePool", json.stringOrEmpty),
   datacenters: json.at("Datacenters", json.arrayOrEmpty(json.string)),
 });

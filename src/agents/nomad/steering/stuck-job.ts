@@ -10,7 +10,7 @@ import type { JobName } from "../job-name.js";
 import type { GroupAllocation } from "./allocations.js";
 import { allowsDatacenter } from "./placement-rules.js";
 
-/** The time after which an allocation counts as started, although Nomad has not judged its health. */
+/** The time after which an allocation of a deployment counts as started, although Nomad has not judged its health. */
 const START_MS = 60_000;
 
 type Allocation = Pick<GroupAllocation, "clientId" | "group" | "jobVersion" | "status" | "isLive" | "wasHealthy">;
@@ -23,6 +23,8 @@ export interface JobUpdate {
   canaryGroups: readonly string[];
   /** False if every group has `max_parallel = 0`. */
   wantsDeployments: boolean;
+  /** True if neither the job nor a group limits how many allocations one evaluation replaces. */
+  replacesAllAtOnce: boolean;
   /** The state of the current version's deployment. Undefined if there is none, or Nomad has collected it. */
   deployment: "running" | "paused" | "failed" | undefined;
   /** False until the scheduler has seen the current version. */
@@ -45,8 +47,10 @@ export interface JobRevert extends JobName {
 }
 
 export interface StuckJob extends JobName {
-  /** Undefined while nothing shows that the update has failed, so that the hold should end by itself. */
+  /** Undefined while nothing shows that the update has failed. */
   revertTo: number | undefined;
+  /** True if the update continues only with each further evaluation. Any other hold without a revert ends by itself. */
+  needsEvaluation?: true;
   /** A change of any of these clients makes Nomad evaluate the job. A datacenter can contain the wildcard `*`. */
   reach: { pool: string; datacenters: readonly string[] } | { clientIds: ReadonlySet<string> };
 }
@@ -65,12 +69,18 @@ export interface Hold {
 }
 
 /** Returns undefined if an evaluation of the job is harmless. */
-export function judgeUpdate(update: JobUpdate, clients: UnusualClients): Pick<StuckJob, "revertTo"> | undefined {
+export function judgeUpdate(
+  update: JobUpdate,
+  clients: UnusualClients,
+): Pick<StuckJob, "revertTo" | "needsEvaluation"> | undefined {
   const exposed = update.allocations.filter(({ clientId }) => !clients.unready.has(clientId));
   const olderVersion = olderVersionRunning(exposed, update.version);
   if (olderVersion === undefined) return undefined;
   const state = update.isSystem ? systemState(update, exposed, clients.old) : serviceState(update);
-  return state === "harmless" ? undefined : { revertTo: state === "stalled" ? olderVersion : undefined };
+  if (state === "harmless") return undefined;
+  return state === "stalled"
+    ? { revertTo: olderVersion }
+    : { revertTo: undefined, ...(state === "halted" && { needsEvaluation: true }) };
 }
 
 /**
@@ -85,7 +95,7 @@ export function olderVersionRunning(allocations: readonly Allocation[], version:
   return oldest < version ? oldest : undefined;
 }
 
-type UpdateState = "harmless" | "starting" | "stalled";
+type UpdateState = "harmless" | "starting" | "halted" | "stalled";
 
 /** A service's deployment limits its update even after it has failed, but Nomad collects it once its allocations have ended. */
 function serviceState({ version, canaryGroups, deployment, isEvaluated, allocations }: JobUpdate): UpdateState {
@@ -107,8 +117,8 @@ export function lacksCanary(canaryGroups: readonly string[], allocations: readon
  * Each evaluation of a system job replaces more allocations, also if its deployment is paused or has failed. It stops
  * the old one before it tests whether the new one fits.
  *
- * Beside an old client, Nomad stops after the first allocations, so a version that works only there passes for a good
- * one, and our writes spread it. The alternative is to hold all clients after every good update in such a cluster.
+ * Without a deployment, a rolling update halts after its first allocations. A version that works only there looks like a
+ * good one, and nothing would stop our writes from spreading it to every client.
  */
 function systemState(update: JobUpdate, exposed: readonly Allocation[], oldClients: ReadonlySet<string>): UpdateState {
   const { version, deployment, allocations } = update;
@@ -123,12 +133,10 @@ function systemState(update: JobUpdate, exposed: readonly Allocation[], oldClien
   const eachGroupHas = (test: (one: JobUpdate["allocations"][number]) => boolean) =>
     [...outdatedGroups].every((group) => current.some((one) => one.group === group && one.isLive && test(one)));
   if (!eachGroupHas(() => true)) return "stalled";
+  if (deployment === undefined)
+    return update.replacesAllAtOnce && eachGroupHas(({ wasHealthy }) => wasHealthy === true) ? "harmless" : "halted";
   // A running deployment counts an allocation against `max_parallel` until its health is known.
-  const mayStayUnjudged = ({ clientId, status }: Allocation) =>
-    deployment === "running" || (oldClients.has(clientId) && status === "running");
-  return eachGroupHas((one) => one.wasHealthy ?? (one.ageMs >= START_MS && mayStayUnjudged(one)))
-    ? "harmless"
-    : "starting";
+  return eachGroupHas((one) => one.wasHealthy ?? one.ageMs >= START_MS) ? "harmless" : "starting";
 }
 
 const groupUpdates = json.property(
@@ -149,6 +157,13 @@ export function canaryGroupsOf(job: json.JsonObject): string[] {
 
 export function wantsDeployments(job: json.JsonObject): boolean {
   return groupUpdates.read(job).some(({ maxParallel }) => maxParallel > 0);
+}
+
+const jobLimit = json.property("Update", json.optional(json.object({ MaxParallel: json.count })));
+
+/** A group with `max_parallel = 0` gets the job's limit, which is one unless the job's own block says otherwise. */
+export function replacesAllAtOnce(job: json.JsonObject): boolean {
+  return !wantsDeployments(job) && (jobLimit.read(job)?.MaxParallel ?? 0) === 0;
 }
 
 /** Returns each job that holds any of these clients, with those that it holds. */
@@ -173,10 +188,11 @@ export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string
 }
 
 /** Returns the commands that end these holds. The others end by themselves. */
-export function revertCommands(holds: readonly Hold[]): string[] {
-  return holds.flatMap(({ job: { revertTo, ...name } }) =>
-    revertTo === undefined ? [] : revertCommand({ revertTo, ...name }),
-  );
+export function releaseCommands(holds: readonly Hold[]): string[] {
+  return holds.flatMap(({ job: { revertTo, needsEvaluation, namespace, jobId } }) => {
+    if (revertTo !== undefined) return revertCommand({ namespace, jobId, revertTo });
+    return needsEvaluation ? `nomad job eval -namespace ${quoteForShell(namespace)} ${quoteForShell(jobId)}` : [];
+  });
 }
 
 /** Says why the clients stay as they are, and how to release them. */
@@ -188,8 +204,9 @@ export function holdText(holds: readonly Hold[]): string {
 
 export function releaseText(hold: Hold): string {
   const names = someNames(hold.clients.map(({ name }) => name).sort());
-  const [revert] = revertCommands([hold]);
-  return revert === undefined
-    ? `IBRL releases ${names} when a new allocation of ${hold.job.jobId} is healthy.`
-    : `To release ${names}, run \`${revert}\`.`;
+  const [command] = releaseCommands([hold]);
+  if (command === undefined) return `IBRL releases ${names} when a new allocation of ${hold.job.jobId} is healthy.`;
+  return hold.job.needsEvaluation
+    ? `Nomad makes no deployment for ${hold.job.jobId}. To release ${names}, repeat \`${command}\` until every client has the new version.`
+    : `To release ${names}, run \`${command}\`.`;
 }

@@ -1,6 +1,6 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { type Hold, revertCommands } from "../../../agents/nomad/steering/stuck-job.js";
+import { type Hold, releaseCommands } from "../../../agents/nomad/steering/stuck-job.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
@@ -98,7 +98,7 @@ function heldLeftover(holds: readonly Hold[], purges: boolean): Leftover {
     what:
       `The metadata, volumes and eligibility of ${someNames([...clients].sort())} were left as they are, because a ` +
       `change could make Nomad resume the unfinished update of ${listText(holds.map(({ job }) => job.jobId))}. To finish`,
-    commands: [...revertCommands(holds), `hypercore uninstall${purges ? " --purge" : ""}`],
+    commands: [...releaseCommands(holds), `hypercore uninstall${purges ? " --purge" : ""}`],
   };
 }
 

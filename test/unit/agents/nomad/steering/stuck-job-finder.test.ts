@@ -99,13 +99,13 @@ describe("stuckJobFinder", () => {
   });
 
   test.each([
-    ["eu-1", 0],
-    ["us-1", 1],
-  ])("for a system job without a deployment, beside an old client in %s, finds %d", async (Datacenter, count) => {
+    ["eu-1", { revertTo: undefined, needsEvaluation: true }],
+    ["us-1", { revertTo: 2 }],
+  ])("for a system job without a deployment, beside an old client in %s, finds %j", async (Datacenter, verdict) => {
     const { find, responses } = nomadWith("system");
     responses["/v1/job/web/allocations"] = [allocation("a", 2), allocation("b", 3)];
     responses["/v1/nodes"] = [client("b", { Version: "1.10.5", Datacenter })];
-    expect(await find()).toHaveLength(count);
+    expect(await find()).toMatchObject([verdict]);
   });
 
   test("reads a job that cannot become stuck only once for each revision", async () => {

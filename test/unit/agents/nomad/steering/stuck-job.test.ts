@@ -21,15 +21,16 @@ const SYSTEM = {
   isSystem: true,
   canaryGroups: [],
   wantsDeployments: true,
+  replacesAllAtOnce: false,
   isEvaluated: true,
   deployment: undefined,
 } as const;
 const SERVICE = { ...SYSTEM, isSystem: false, canaryGroups: ["web"] } as const;
 
-/** Returns the version to revert to, "waits" for a hold without that advice, or undefined if there is no hold. */
+/** Returns the version to revert to, "evaluate" or "waits" for a hold without that advice, or undefined if there is no hold. */
 function revertOf(update: JobUpdate, oldClients: string[] = []) {
   const verdict = judgeUpdate(update, { unready: new Set(["down"]), old: new Set(oldClients) });
-  return verdict && (verdict.revertTo ?? "waits");
+  return verdict && (verdict.revertTo ?? (verdict.needsEvaluation ? "evaluate" : "waits"));
 }
 
 describe("judgeUpdate", () => {
@@ -54,11 +55,9 @@ describe("judgeUpdate", () => {
   });
 
   test.each([
-    ["is healthy", HEALTHY, undefined],
+    ["is healthy", HEALTHY, "evaluate"],
     ["has failed", FAILED, 3],
-    ["is not judged yet", LASTING, "waits"],
-    ["has just started on the old client", { clientId: "legacy" }, "waits"],
-    ["keeps running on the old client", { ...LASTING, clientId: "legacy" }, undefined],
+    ["keeps running on the old client", { ...LASTING, clientId: "legacy" }, "evaluate"],
   ])(
     "judges a system job that gets no deployment beside an old client, if its new allocation %s",
     (_, given, expected) => {
@@ -66,9 +65,12 @@ describe("judgeUpdate", () => {
     },
   );
 
-  test("lets Nomad finish a good system update with max_parallel = 0", () => {
+  test.each([
+    ["the job", true, undefined],
+    ["only the group", false, "evaluate"],
+  ])("judges a good system update with max_parallel = 0 in %s", (_, replacesAllAtOnce, expected) => {
     const allocations = [allocation(3), allocation(5, HEALTHY)];
-    expect(revertOf({ ...SYSTEM, wantsDeployments: false, allocations })).toBeUndefined();
+    expect(revertOf({ ...SYSTEM, wantsDeployments: false, replacesAllAtOnce, allocations })).toBe(expected);
   });
 
   test("advises no revert of a version that the scheduler has not seen", () => {
@@ -130,10 +132,14 @@ describe("holdsOn", () => {
 
 describe("releaseText", () => {
   test.each([
-    [6, "To release host-a, run `nomad job revert -namespace ops logs 6`."],
-    [undefined, "IBRL releases host-a when a new allocation of logs is healthy."],
-  ])("with the version %p to revert to", (revertTo, text) => {
-    const job = { namespace: "ops", jobId: "logs", revertTo, reach: { clientIds: new Set(["a"]) } };
+    [{ revertTo: 6 }, "To release host-a, run `nomad job revert -namespace ops logs 6`."],
+    [{ revertTo: undefined }, "IBRL releases host-a when a new allocation of logs is healthy."],
+    [
+      { revertTo: undefined, needsEvaluation: true },
+      "Nomad makes no deployment for logs. To release host-a, repeat `nomad job eval -namespace ops logs` until every client has the new version.",
+    ],
+  ] as const)("with the verdict %p", (verdict, text) => {
+    const job = { namespace: "ops", jobId: "logs", ...verdict, reach: { clientIds: new Set(["a"]) } };
     expect(releaseText({ job, clients: [{ id: "a", name: "host-a", pool: "edge", datacenter: "eu-1" }] })).toBe(text);
   });
 });
