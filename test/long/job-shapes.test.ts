@@ -148,6 +148,7 @@ describe("cluster explain", () => {
     expect(await hostsOf("render")).toContain("host-5");
     expect(await hostsOf("gateway")).toContain("host-6");
     await hostsOf("shop");
+    await eventually(async () => expect(await explain()).not.toContain("deploying"), { timeoutMs: 120_000 });
     const overview = await explain();
     expect(overview).toMatch(/^gateway .* [0-2] of 3 on best +blocked: ranks do not fit$/m);
     expect(overview).toMatch(/^render .* [01] of 2 on best +not selected$/m);

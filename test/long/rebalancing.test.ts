@@ -232,7 +232,7 @@ step("both jobs are even within ten minutes of a drain of each client", async ()
 });
 
 step("a change of the selection changes the token's rights, and restarts no sidecar", async () => {
-  await changeSelection("--rebalance ''");
+  note(await changeSelection("--rebalance ''"));
   expect(await writableServices([SIX.name])).toEqual([]);
   await drain(lab.node(3));
   await expectZones(SIX, /^[ac]{6}$/);

@@ -68,10 +68,11 @@ export function connectConsulAdmin(settings: ConsulSettings) {
     tokenSecret: (accessor: string) => get(`/acl/token/${accessor}`, secret),
     /** Returns the secret of a new token that has the policy with this ID. */
     createToken: (Description: string, ID: string) => put("/acl/token", { Description, Policies: [{ ID }] }, secret),
-    /** Gives a token one more policy, and keeps its secret. Consul takes a policy off its tokens when it is deleted. */
-    attachPolicy: async (accessor: string, ID: string) => {
+    /** Gives a token this policy or takes it away, and keeps the token's secret. */
+    linkPolicy: async (accessor: string, ID: string, isLinked: boolean) => {
       const token = await get(`/acl/token/${accessor}`, json.anyObject);
-      await put(`/acl/token/${accessor}`, { ...token, Policies: [...policiesOfToken.read(token), { ID }] }, secret);
+      const others = policiesOfToken.read(token).filter((policy) => policy["ID"] !== ID);
+      await put(`/acl/token/${accessor}`, { ...token, Policies: isLinked ? [...others, { ID }] : others }, secret);
     },
     deleteToken: (accessor: string) => remove(`/acl/token/${accessor}`),
 

@@ -31,7 +31,7 @@ export async function grantAccess(connections: Connections, { rights, survey }: 
       const otherId = await putConsulPolicy(consulAdmin, other);
       for (const { accessor, description, policies } of await consulAdmin.tokensWithPolicy(id))
         if (description === first.name && !policies.includes(other.name))
-          await consulAdmin.attachPolicy(accessor, otherId);
+          await consulAdmin.linkPolicy(accessor, otherId, true);
     }
   }
   for (const policy of rights.nomad) {
@@ -60,8 +60,11 @@ export async function revokeAccess(connections: Connections, installId: string, 
     name.startsWith(aclName(installId, "")) && !needed.some((policy) => policy.name === name);
   for (const { id, name } of consulHasAcls ? await consulAdmin.policies() : []) {
     if (!isSurplus(name, kept?.rights.consul)) continue;
-    for (const { accessor, description } of await consulAdmin.tokensWithPolicy(id))
+    for (const { accessor, description } of await consulAdmin.tokensWithPolicy(id)) {
       if (description === name) await consulAdmin.deleteToken(accessor);
+      // Consul's servers log a warning for each call of a token whose policy was deleted.
+      else if (description.startsWith(aclName(installId, ""))) await consulAdmin.linkPolicy(accessor, id, false);
+    }
     await consulAdmin.deletePolicy(id);
   }
   if (nomadHasAcls) {
