@@ -4,9 +4,15 @@
 import { randomUUID } from "node:crypto";
 import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { connectConsulAdmin } from "../../src/agents/consul/admin.js";
 import type { ConsulApi } from "../../src/agents/consul/api.js";
 import { NEVER_MARKED_SERVICES } from "../../src/agents/consul/marks.js";
+import { consulSettingsFrom } from "../../src/agents/consul/settings.js";
 import { usageKey } from "../../src/beacon/proofs/usage-record.js";
+import { grantAccess, revokeAccess } from "../../src/cli/install/apply/access.js";
+import type { Connections } from "../../src/cli/install/connections.js";
+import type { Plan } from "../../src/cli/install/plan/plan.js";
+import { type RightsInput, rightsOf } from "../../src/cli/install/plan/rights.js";
 import { lookUpInstances } from "../../src/features/placement/targets/look-up.js";
 import { TrafficReportPublisher } from "../../src/features/traffic/reports/traffic-report-publisher.js";
 import { readRosterIfAllowed, rosterKey } from "../../src/sidecar/view/roster.js";
@@ -272,6 +278,31 @@ describe("connectConsul with ACLs on a real agent", () => {
     const stranger = connectWith(await tokenWith('node_prefix "" { policy = "read" }'));
     expect(await readRosterIfAllowed(stranger, "dc9")).toBeUndefined();
   });
+
+  // Consul merges a token's policies in the order of their random IDs, and only one order leaves the right in its cache.
+  it.each(["a", "b", "c", "d", "e", "f", "g", "h"])(
+    "takes the right to mark from install %s with its selection",
+    async (installId) => {
+      const settings = consulSettingsFrom({ CONSUL_HTTP_ADDR: one.agent.httpAddr, CONSUL_HTTP_TOKEN: MANAGEMENT });
+      const connections = { consulAdmin: connectConsulAdmin(settings), consulHasAcls: true } as Connections;
+      const cluster = {
+        installId,
+        datacenter: (await connectWith(MANAGEMENT).self()).datacenter,
+        consulHasAcls: true,
+        hasPlacement: true,
+      };
+      const planFor = (...include: string[]) => {
+        const rights = rightsOf({ ...(cluster as RightsInput), selection: { include, except: [] } });
+        return { rights, survey: { tokens: { sidecar: new Map(), controller: new Map() } } } as unknown as Plan;
+      };
+      const { controller } = await grantAccess(connections, planFor("shop"));
+      const consul = one.connect({ CONSUL_HTTP_TOKEN: controller.get("consul_token") ?? "" });
+      expect(await consul.mayMark()).toBe(true);
+      await revokeAccess(connections, installId, planFor());
+      expect(await consul.mayMark()).toBe(false);
+      connections.consulAdmin.close();
+    },
+  );
 
   describe("hypercore acl render", () => {
     const render = (...args: string[]) => runCli(["acl", "render", ...args]);

@@ -53,6 +53,17 @@ async function putConsulPolicy(consulAdmin: ConsulAdmin, policy: ConsulAclPolicy
   return consulAdmin.putPolicy({ ...policy, id, description: DESCRIPTION });
 }
 
+/**
+ * Consul 1.16 merges a token's policies into its cached copy of one of them, which then keeps a right that the token has
+ * lost. The cache goes by a policy's content, so a new description replaces that copy.
+ */
+async function renewConsulPolicies(consulAdmin: ConsulAdmin, policies: readonly ConsulAclPolicy[]): Promise<void> {
+  const stored = await consulAdmin.policies();
+  const description = `${DESCRIPTION}. Renewed at ${new Date().toISOString()}`;
+  for (const policy of policies)
+    await consulAdmin.putPolicy({ ...policy, id: stored.find(({ name }) => name === policy.name)?.id, description });
+}
+
 /** Deletes the install's tokens and policies, except those that the plan needs. No task may still use them. */
 export async function revokeAccess(connections: Connections, installId: string, kept?: Plan): Promise<void> {
   const { consulAdmin, nomad, consulHasAcls, nomadHasAcls } = connections;
@@ -65,6 +76,7 @@ export async function revokeAccess(connections: Connections, installId: string, 
       // Consul's servers log a warning for each call of a token whose policy was deleted.
       else if (description.startsWith(aclName(installId, ""))) await consulAdmin.linkPolicy(accessor, id, false);
     }
+    await renewConsulPolicies(consulAdmin, kept?.rights.consul ?? []);
     await consulAdmin.deletePolicy(id);
   }
   if (nomadHasAcls) {
