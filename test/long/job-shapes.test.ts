@@ -209,7 +209,9 @@ describe("cluster explain", () => {
       group("config", `volumes = ["local/app.conf:/etc/app.conf"]\n${readOnlyMount}`),
       group("accepted", 'volumes = ["/srv/data:/data"]', 'meta { ibrl_leave_data = "true" }'),
     ];
-    await lab.jobs.runJob("mounts", ['datacenters = ["nowhere"]', FOLLOW, blocks, ...groups].join("\n"));
+    // No client has the driver, and a deployment that cannot end would be the first obstacle of every group.
+    const unplaced = 'datacenters = ["nowhere"]\nupdate { max_parallel = 0 }';
+    await lab.jobs.runJob("mounts", [unplaced, FOLLOW, blocks, ...groups].join("\n"));
     const explained = JSON.parse(await explain("mounts --json")) as JobExplanation;
     await stopJobs(["mounts"]);
     expect(explained.groups.filter(({ follows }) => follows).map((one) => one.group)).toEqual(["config", "accepted"]);
@@ -428,7 +430,7 @@ describe("a following job that may leave the workers", () => {
       const { actions, lastFailure } = await lab.jobs.ledger();
       const isDuringPause = (atMs: number) => atMs > lastFailure!.atMs && atMs < lastFailure!.atMs + PAUSE_MS;
       expect(actions.filter(({ atMs }) => isDuringPause(atMs))).toEqual([]);
-      expect(await explain()).toContain("failed to start on host-2");
+      expect((await lab.shell("hypercore cluster explain")).stderr).toContain("failed to start on host-2");
     } finally {
       await lab.shell(`chattr -i ${directory}`);
     }
