@@ -167,9 +167,8 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#cluster = { clients, avoided };
     this.#waits.retain(jobs);
     this.#health.observe(clients, conditions.nodes);
-    this.#resting.observe(
-      clients.flatMap(({ id, isSchedulable }) => (isSchedulable && this.#rebalancer.mayBeTarget(id) ? id : [])),
-    );
+    const targets = clients.filter(({ id, isSchedulable }) => isSchedulable && this.#rebalancer.mayBeTarget(id));
+    if (this.#resting.observe(targets.map(({ id }) => id))) this.#rebalancer.noteNewTarget();
     const { replacing = [] } = moves;
     this.limit.update(this.#jobs.movingCount, withoutFailedOptional(replacing), this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);

@@ -15,17 +15,26 @@ export interface ExcludedClientsDeps {
 
 /** A client that joins meanwhile counts as allowed. The plan before a stop would correct that. */
 const TTL_MS = 300_000;
+/** A client that has just started registers before it has detected its drivers, and so looks excluded for a moment. */
+const AFTER_NEW_TARGET = { forMs: 60_000, ttlMs: 20_000 };
 
 export class ExcludedClients {
   readonly #byFilter = new Map<string, { ids: readonly string[]; atMonoMs: number }>();
+  /** A list from before this monotonic time expires early. */
+  #settledAtMs = -Infinity;
 
   constructor(private readonly deps: ExcludedClientsDeps) {}
+
+  noteNewTarget(): void {
+    this.#settledAtMs = this.deps.clock.monoMs() + AFTER_NEW_TARGET.forMs;
+  }
 
   /** Returns the clients' IDs. Rejects with NomadError. */
   async of(job: MovableJob, group: string): Promise<Set<string>> {
     const { clock } = this.deps;
     for (const [key, { atMonoMs }] of this.#byFilter)
-      if (clock.monoMs() - atMonoMs >= TTL_MS) this.#byFilter.delete(key);
+      if (clock.monoMs() - atMonoMs >= (atMonoMs < this.#settledAtMs ? AFTER_NEW_TARGET.ttlMs : TTL_MS))
+        this.#byFilter.delete(key);
     const excluded: (readonly string[])[] = [];
     for (const { filter } of requirementsByGroup(job.document).get(group) ?? []) {
       if (filter === undefined) continue;

@@ -60,6 +60,10 @@ export class Rebalancer {
     return narrowed;
   }
 
+  noteNewTarget(): void {
+    this.#excluded.noteNewTarget();
+  }
+
   mayBeTarget(clientId: string): boolean {
     return this.health.isSound(clientId);
   }

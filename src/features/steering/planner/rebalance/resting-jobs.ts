@@ -16,10 +16,12 @@ export class RestingJobs {
 
   constructor(private readonly clock: Pick<Clock, "monoMs">) {}
 
-  /** Takes the IDs of the clients to which a group could move now. */
-  observe(targets: readonly string[]): void {
-    if (targets.some((id) => !this.#targets.has(id))) this.#endsAtMs = new WeakMap();
+  /** Takes the IDs of the clients to which a group could move now. Returns true if one is new. */
+  observe(targets: readonly string[]): boolean {
+    const hasNewTarget = targets.some((id) => !this.#targets.has(id));
+    if (hasNewTarget) this.#endsAtMs = new WeakMap();
     this.#targets = new Set(targets);
+    return hasNewTarget;
   }
 
   begin(job: MovableJob, allJobs: number): void {

@@ -189,6 +189,22 @@ describe("rebalancing", () => {
     expect([await nodesAfterMinutes(9), model.plannedOn]).toEqual([[1, 2, 2, 3, 3, 4], [["client-3", "client-4"]]]);
   });
 
+  test("does not exclude a returning client for long, although it registers without its drivers", async () => {
+    const Constraints = [{ LTarget: ZONE, Operand: "is_set", RTarget: "" }];
+    const { model, nodesAfterMinutes } = cluster({
+      onNodes: [1, 1, 2],
+      zones: ["a", "a", "b"],
+      group: { ...BY_ZONE, Constraints },
+    });
+    model.excludedNodes = [3];
+    model.setNode(3, "unresponsive");
+    await nodesAfterMinutes(1);
+    model.setNode(3, "good");
+    await nodesAfterMinutes(0.5);
+    model.excludedNodes = [];
+    expect(await nodesAfterMinutes(7)).toEqual([1, 2, 3]);
+  });
+
   test("names the clients without room, and what the allocation needs", async () => {
     const task = (CPU: number, MemoryMB: number, Lifecycle?: object) => ({
       Name: "main",
