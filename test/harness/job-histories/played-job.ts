@@ -10,6 +10,7 @@ interface Release {
 
 interface Job {
   Version: number;
+  Stable: boolean;
   Priority: number;
   TaskGroups: { Count: number; Tasks: { Env: { RELEASE: string } | null }[] }[];
 }
@@ -132,14 +133,17 @@ export class PlayedJob {
 
   /**
    * Returns the harm that lies between `before` and the present. Nomad's update skips a draining client. Any later
-   * evaluation gives that client a good release too, which is no harm.
+   * evaluation gives that client a good release too, which is no harm. Nor is it one to finish Nomad's own revert of a
+   * system job, which gets no deployment, and can leave the rejected release on some clients.
    */
   async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
     const now = await this.server.api<Allocation[]>(`job/${this.id}/allocations`);
     const job = await this.server.api<Job>(`job/${this.id}`);
     const release = this.#releases[releaseNumberOf(job)] as Release;
     const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
-    const mayStop = isGood(release) ? outdated.filter(({ NodeID }) => NodeID === this.#drained?.id) : [];
+    const isLeftOver = ({ NodeID, JobVersion }: Allocation) =>
+      NodeID === this.#drained?.id || (job.Stable && this.#releaseByVersion.get(JobVersion)?.isRejected === true);
+    const mayStop = isGood(release) ? outdated.filter(isLeftOver) : [];
     const stopped = before.filter(
       (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",
     );
