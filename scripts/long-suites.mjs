@@ -147,7 +147,7 @@ export const LONG_SUITES = [
       "Tests on Nomad 1.11.3 that ranks, eligibility, the install and the uninstall revive no failed or rejected " +
       "update, and plays 600 generated histories of jobs.",
     needs: ["root", "micromamba"],
-    minutes: 25,
+    minutes: 18,
     gate: true,
     tests: long("rank-writes", "job-histories"),
   },
@@ -185,7 +185,7 @@ export const LONG_SUITES = [
       "under requests. It includes a dry run, failing checks, the death of the leader's Nomad agent, and a zone's " +
       "loss of power.",
     needs: ["root", "micromamba", "Patroni", "redis-server", "redis-sentinel", "dnsmasq-base"],
-    minutes: 20,
+    minutes: 14,
     gate: true,
     tests: long("following"),
   },
@@ -236,6 +236,7 @@ export const LONG_SUITES = [
       "fails over with one client in each zone.",
     needs: ["root", "micromamba"],
     minutes: 22,
+    gate: true,
     tests: long("first-policy"),
   },
   {
@@ -254,7 +255,8 @@ export const LONG_SUITES = [
       "redeploy, scale, revert and drain. Moves then meet a hand-over to the last release, and a client where " +
       "nothing starts.",
     needs: ["root", "micromamba"],
-    minutes: 23,
+    minutes: 11,
+    gate: true,
     tests: long("job-shapes"),
   },
   {
