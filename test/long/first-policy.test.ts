@@ -139,7 +139,8 @@ independentCase("a policy whose two targets tie the zones gets a command for one
 });
 
 independentCase("a proxy in every zone gets the advice to name its database", async () => {
-  expect(await hypercore("policy put near-proxy --near proxy", 1)).toContain("add --several-hosts");
+  // Only the leader may read the service here, so the advice comes from it.
+  expect(await hypercore("policy put near-proxy --near proxy", 1)).toContain("policy put near-proxy --several-hosts");
   const warning = await hypercore("policy put near-proxy --near proxy --several-hosts");
   expect(warning).not.toMatch(/meta|Its tags/);
   await lab.run(
