@@ -188,8 +188,9 @@ describe("defaultSidecarRules beside a program that says that it is `hypercore d
     const node = join(run.path, "node-1");
     mkdirSync(node);
     const words = ["sidecar", `--grpc-bind-addr=${address}`, `${node}/sidecar`];
-    const child = spawn(process.execPath, ["-e", "process.stdin.resume()", ...words]);
-    await once(child, "spawn");
+    const child = spawn(process.execPath, ["-e", "console.log(); process.stdin.resume()", ...words]);
+    // Until the program runs, its command line in /proc can be empty.
+    await once(child.stdout, "data");
     run.record(Number(child.pid));
     try {
       await act();

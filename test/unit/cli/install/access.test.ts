@@ -28,6 +28,7 @@ describe("revokeAccess", () => {
       policies: async () => NAMES.map((name) => ({ id: name, name })),
       tokensWithPolicy: async (id: string) =>
         [id, "a person's token"].map((name) => ({ accessor: name, description: name })),
+      putPolicy: async () => "renewed",
       deleteToken: remove("consul token"),
       deletePolicy: remove("consul policy"),
     };
