@@ -147,7 +147,7 @@ test(
     host.project = builtProject();
     await host.sidecar.start();
     await untilPinned(publicKey);
-    expect(await ownKey()).toBe(publicKey);
+    await eventually(async () => expect(await ownKey()).toBe(publicKey));
   },
   TEST_TIMEOUT_MS,
 );
