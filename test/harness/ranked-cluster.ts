@@ -117,9 +117,9 @@ export class RankedCluster {
     return this.hosts.map(({ meta }) => meta.get(rankKey(policy)) ?? "-").join("");
   }
 
-  /** Returns one character for each client: "n" for near, "f" for far, or "-". */
+  /** Returns one word for each client: "near", "far" or "none". */
   sides(policy: string): string {
-    return this.hosts.map(({ meta }) => meta.get(sideKey(policy))?.[0] ?? "-").join("");
+    return this.hosts.map(({ meta }) => meta.get(sideKey(policy)) ?? "none").join(" ");
   }
 
   /** Returns the mark of each client that has one. */

@@ -330,19 +330,19 @@ describe("ClusterView's liveness of a node", () => {
 
   test("follows the local probes with or without Consul, and is never assumed", async () => {
     const { registry, state, shown, probed } = fixture();
-    const n2 = async () => (await shown())[1];
+    const shownPeer = async () => (await shown())[1];
     registry.sidecars = sidecarFaultsByNode([checked("n2", "serfHealth")]);
     probed("n2", { answeredAtMs: NOW_MS });
-    expect(await n2()).toEqual(["n2", true, "agent-down"]);
+    expect(await shownPeer()).toEqual(["n2", true, "agent-down"]);
     state.knowsNodes = false;
-    expect(await n2()).toEqual(["n2", true, undefined]);
+    expect(await shownPeer()).toEqual(["n2", true, undefined]);
     probed("n2", { answeredAtMs: NOW_MS, silentSinceMs: NOW_MS });
-    expect(await n2()).toEqual(["n2", undefined, "no-answer"]);
+    expect(await shownPeer()).toEqual(["n2", undefined, "no-answer"]);
     state.knowsNodes = true;
     registry.sidecars = new Map([["n2", undefined]]);
-    expect(await n2()).toEqual(["n2", true, "no-answer"]);
+    expect(await shownPeer()).toEqual(["n2", true, "no-answer"]);
     probed("n2", {});
     state.knowsNodes = false;
-    expect(await n2()).toEqual(["n2", undefined, undefined]);
+    expect(await shownPeer()).toEqual(["n2", undefined, undefined]);
   });
 });

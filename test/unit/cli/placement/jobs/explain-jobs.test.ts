@@ -22,7 +22,7 @@ async function warningsFor(policies: string[], nodes: NodeView[] = []): Promise<
 
 describe("explainJobs", () => {
   test("names a boundary that loses packets, whatever the policy", async () => {
-    const cluster = new RankedCluster("aabb".split("").map((zone) => ({ zone, label: zone })));
+    const cluster = new RankedCluster(["a", "a", "b", "b"].map((zone) => ({ zone, label: zone })));
     cluster.losesPackets = (a, b) => a.zone !== b.zone;
     const now = jest.spyOn(Date, "now").mockReturnValue(cluster.time.nowMs());
     const warnings = await warningsFor(["balanced"], cluster.resample(0)).finally(() => now.mockRestore());

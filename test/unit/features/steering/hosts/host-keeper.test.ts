@@ -12,6 +12,7 @@ import { sitesOf } from "../../../../../src/features/steering/ranks/standings.js
 import type { Instance } from "../../../../../src/features/placement/targets/instance.js";
 import { bareView } from "../../../../harness/node-views.js";
 import { type HostSpec, RankedCluster } from "../../../../harness/ranked-cluster.js";
+import { ranksByHost } from "../../../../harness/readers.js";
 import { NOW_MS } from "../../../../harness/records.js";
 
 interface DatabaseHost {
@@ -26,7 +27,12 @@ interface DatabaseHost {
 
 const IN_A = { a: 300, b: 750 };
 const IN_B = { a: 750, b: 300 };
-const labelled = (zones: string): HostSpec[] => zones.split("").map((zone) => ({ zone, label: zone }));
+/** The ranks of the usual four clients, two in each zone. */
+const [A_IS_BEST, B_IS_BEST, ZONES_TIE] = ["1133", "3311", "1111"];
+
+/** Takes the number of clients in each zone. */
+const labelled = (counts: Record<string, number>): HostSpec[] =>
+  Object.entries(counts).flatMap(([zone, length]) => Array.from({ length }, () => ({ zone, label: zone })));
 
 /** Adds the hosts db-0, db-1 and so on, and lets the listed measurers report on them in each following round. */
 class WithDatabaseHosts extends RankedCluster {
@@ -39,7 +45,7 @@ class WithDatabaseHosts extends RankedCluster {
 
   constructor(
     readonly databases: [DatabaseHost, ...DatabaseHost[]],
-    clients = labelled("aabb"),
+    clients = labelled({ a: 2, b: 2 }),
   ) {
     super(clients);
   }
@@ -107,36 +113,36 @@ const started = (...args: ConstructorParameters<typeof WithDatabaseHosts>) => ne
 describe("the measured location of a host", () => {
   test("gives its zone the best rank, and is ready for a failover", async () => {
     const cluster = await started([{ rttUs: IN_B }, { rttUs: IN_A, tag: "replica" }]);
-    expect(await cluster.passSeconds(0)).toBe("3311");
+    expect(await cluster.passSeconds(0)).toBe(B_IS_BEST);
     expect(cluster.status).toMatchObject({
       warnings: [],
       targets: [{ places: [{ node: "db-0", how: "measured", zone: "b" }] }],
     });
     cluster.databases.forEach((host, i) => (host.tag = i === 1 ? "primary" : "replica"));
-    expect(await cluster.passSeconds(20)).toBe("1133");
+    expect(await cluster.passSeconds(20)).toBe(A_IS_BEST);
   });
 
   test("gives way to a label", async () => {
     const cluster = await started([{ rttUs: IN_B, label: "a" }]);
-    expect([await cluster.passSeconds(0), cluster.list?.hosts.length]).toEqual(["1133", 1]);
+    expect([await cluster.passSeconds(0), cluster.list?.hosts.length]).toEqual([A_IS_BEST, 1]);
   });
 
   test("lets no zone win by less than 0.2 ms", async () => {
     const cluster = await started([{ rttUs: { a: 480, b: 300 } }]);
-    expect(await cluster.passSeconds(0)).toBe("1111");
+    expect(await cluster.passSeconds(0)).toBe(ZONES_TIE);
     expect(cluster.status.warnings.join()).toContain("No zone is clearly the nearest to db-0");
     cluster.databases[0].rttUs = IN_A;
-    expect(await cluster.passSeconds(90)).toBe("1133");
+    expect(await cluster.passSeconds(90)).toBe(A_IS_BEST);
   });
 
   test("is the smaller of two distant sites in one Nomad datacenter, which is no valid label", async () => {
     const cluster = new WithDatabaseHosts(
       [{ rttUs: { a: 20_000, b: 300 } }, { rttUs: {}, tag: "replica" }],
-      "aaabb".split("").map((zone) => ({ zone })),
+      labelled({ a: 3, b: 2 }).map(({ zone }) => ({ zone })),
     );
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 150 } : { minUs: 20_000, p50Us: 20_000 });
     await cluster.start();
-    expect(await cluster.passSeconds(0)).toBe("33311");
+    expect(await cluster.passSeconds(0)).toMatch(ranksByHost(3, 3, 3, 1, 1));
     expect(cluster.status.warnings.join()).toMatch(/Cannot locate db-1.* there\. The clients in dc1 are far apart/);
   });
 
@@ -145,17 +151,17 @@ describe("the measured location of a host", () => {
     const target = cluster.keeper.targetOf("near-pg");
     cluster.databases[0].rttUs = IN_B;
     cluster.sent = 50;
-    expect(await cluster.passSeconds(700)).toBe("1133");
+    expect(await cluster.passSeconds(700)).toBe(A_IS_BEST);
     cluster.sent = 100;
-    expect(await cluster.passSeconds(590)).toBe("1133");
-    expect(await cluster.passSeconds(110)).toBe("3311");
+    expect(await cluster.passSeconds(590)).toBe(A_IS_BEST);
+    expect(await cluster.passSeconds(110)).toBe(B_IS_BEST);
     expect(cluster.keeper.targetOf("near-pg")).toEqual({ ...target, targets: expect.any(Array) });
   });
 
   test("starts afresh with a new node ID", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     cluster.databases[0] = { rttUs: IN_B, id: "rebuilt" };
-    expect(await cluster.passSeconds(110)).toBe("3311");
+    expect(await cluster.passSeconds(110)).toBe(B_IS_BEST);
     expect(cluster.list?.hosts).toHaveLength(1);
   });
 
@@ -165,7 +171,7 @@ describe("the measured location of a host", () => {
     for (const rttUs of [{ a: 420, b: 400 }, { b: 750 }]) {
       cluster.databases[0].rttUs = rttUs;
       await cluster.start(700);
-      expect([await cluster.passSeconds(0), cluster.status.problem]).toEqual(["1133", undefined]);
+      expect([await cluster.passSeconds(0), cluster.status.problem]).toEqual([A_IS_BEST, undefined]);
     }
     expect(put.mock.calls.filter(([key]) => key.endsWith("target-hosts"))).toEqual([]);
   });
@@ -173,21 +179,21 @@ describe("the measured location of a host", () => {
   test("keeps both nodes of its zone best while busy CPUs delay most of their probes", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 4_000 } : { minUs: 500, p50Us: 4_400 });
-    expect(await cluster.passSeconds(300)).toBe("1133");
+    expect(await cluster.passSeconds(300)).toBe(A_IS_BEST);
   });
 
   test("stays while all sidecars of its site restart", async () => {
     const cluster = await started([{ rttUs: IN_A }]);
     for (const lacksSidecar of [true, false]) {
       for (const index of [0, 1]) cluster.change(index, { lacksSidecar });
-      expect(await cluster.passSeconds(200)).toBe("1133");
+      expect(await cluster.passSeconds(200)).toBe(A_IS_BEST);
     }
   });
 
   test.each([
-    ["aabb", IN_B, [2, 3]],
-    ["aabbcc", { ...IN_A, c: 900 }, [0, 1]],
-  ])("asks for no label in the zones %s while the clients of its own are down", async (zones, rttUs, lost) => {
+    [{ a: 2, b: 2 }, IN_B, [2, 3]],
+    [{ a: 2, b: 2, c: 2 }, { ...IN_A, c: 900 }, [0, 1]],
+  ])("asks for no label in the zones %j while the clients of its own are down", async (zones, rttUs, lost) => {
     const cluster = await started([{ rttUs }], labelled(zones));
     for (const index of lost) cluster.change(index, { lacksSidecar: true, isDown: true });
     await cluster.passSeconds(60);
@@ -196,7 +202,7 @@ describe("the measured location of a host", () => {
   });
 
   test("passes to the successors of measurers that are gone", async () => {
-    const cluster = await started([{ rttUs: IN_A }], labelled("aaaabb"));
+    const cluster = await started([{ rttUs: IN_A }], labelled({ a: 4, b: 2 }));
     for (const index of [0, 1]) cluster.change(index, { lacksSidecar: true });
     await cluster.passSeconds(40);
     expect(cluster.list?.hosts[0]?.location).toMatchObject({ near: ["node-3", "node-4"], isClear: true });
@@ -240,7 +246,7 @@ describe("the first `policy put`", () => {
     return cluster.passSeconds(0);
   }
 
-  test("waits for the location", async () => expect(await put({ rttUs: IN_B })).toBe("3311"));
+  test("waits for the location", async () => expect(await put({ rttUs: IN_B })).toBe(B_IS_BEST));
 
   test("names a host that one zone cannot reach, the line to add and the valid zones", () =>
     expect(put({ rttUs: { a: 750 } })).rejects.toThrow(
@@ -249,18 +255,18 @@ describe("the first `policy put`", () => {
 });
 
 describe("the list of hosts", () => {
-  test.each([
-    ["aaaaaa", 4],
-    ["aaaab", 4],
-    ["aaabbbccc", 6],
-    ["aabbccddeeffgg", 12],
-  ])("has, for the zones %s, %d measurers", async (zones, count) => {
+  test.each<[Record<string, number>, number]>([
+    [{ a: 6 }, 4],
+    [{ a: 4, b: 1 }, 4],
+    [{ a: 3, b: 3, c: 3 }, 6],
+    [{ a: 2, b: 2, c: 2, d: 2, e: 2, f: 2, g: 2 }, 12],
+  ])("has, for the zones %j, %d measurers", async (zones, count) => {
     const cluster = await new WithDatabaseHosts([{ rttUs: IN_A }], labelled(zones)).start(10);
     expect(cluster.list?.measurers).toHaveLength(count);
   });
 
   test("replaces a faulty measurer for good", async () => {
-    const cluster = await started([{ rttUs: IN_A }], labelled("aaabb"));
+    const cluster = await started([{ rttUs: IN_A }], labelled({ a: 3, b: 2 }));
     for (const isLossy of [true, false]) {
       cluster.change(0, { isLossy });
       await cluster.passSeconds(30);
@@ -272,7 +278,7 @@ describe("the list of hosts", () => {
     const replica = { rttUs: IN_A, tag: "replica" };
     const cluster = await started([replica, ...Array.from({ length: 9 }, () => replica), { rttUs: IN_B }]);
     expect([await cluster.passSeconds(0), cluster.status.warnings]).toEqual([
-      "3311",
+      B_IS_BEST,
       [expect.stringContaining("does not monitor 3 of them.")],
     ]);
   });

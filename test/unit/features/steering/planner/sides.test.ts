@@ -214,13 +214,13 @@ describe("surplusSide", () => {
     surplusSide(count, Array<Side>(count).fill("far").fill("near", 0, near));
 
   test.each([
-    [1, "f-"],
-    [2, "f-n"],
-    [3, "ff-n"],
-    [4, "ff--n"],
-    [6, "fff--nn"],
-  ])("of a group of %i is %s as more of it is near", (count, expected) => {
-    expect(Array.from({ length: count + 1 }, (_, near) => surplus(count, near)?.[0] ?? "-").join("")).toBe(expected);
+    [1, "far none"],
+    [2, "far none near"],
+    [3, "far far none near"],
+    [4, "far far none none near"],
+    [6, "far far far none none near near"],
+  ])("of a group of %i, with 0, 1 and more allocations near, is: %s", (count, expected) => {
+    expect(Array.from({ length: count + 1 }, (_, near) => surplus(count, near) ?? "none").join(" ")).toBe(expected);
   });
 
   test("never changes to the other side by one move", () => {

@@ -61,7 +61,7 @@ describe("rankByBands", () => {
 
   test("prefers 5 % of 300 nodes although only two score well, so that Nomad's sample has some", () => {
     const ranks = ranksOfScores(Array.from({ length: 300 }, (_, i) => (i < 2 ? 100_000 : 0) - i * 4 * TOLERANCE));
-    expect(ranks.slice(0, 17).join("")).toBe("12222222222222234");
+    expect(ranks.slice(0, 17)).toEqual([1, ...Array<number>(14).fill(2), 3, 4]);
   });
 
   test("ties equal nodes and keeps clearly worse ones out of the best band, whatever their past", async () => {

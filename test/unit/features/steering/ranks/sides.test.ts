@@ -7,6 +7,8 @@ import { STUCK_SYSTEM_JOB } from "../../../../harness/stuck-jobs.js";
 const [NEAR, COST] = ["near-db", "cost-optimized"];
 const zone = (name: string) => ({ zone: name, label: name });
 const [A, B, C] = [zone("a"), zone("b"), zone("c")];
+/** The ranks of four clients that are equally good. */
+const ALL_TIE = "1111";
 /** One round, and the time until Nomad shows its writes. */
 const ROUND_MS = 20_000;
 const SETTLE_MS = 90_000;
@@ -19,9 +21,11 @@ async function ranked(hosts: readonly HostSpec[] = [A, A, B, B], rttOf?: RankedC
   cluster.rttOf = rttOf;
   cluster.change(0, { runsDatabase: true });
   const keeper = cluster.lead(NEAR, COST);
+  /** Returns a text such as "1 near, 3 far, 5 none", with one entry for each client. */
   const ranksAndSidesAfterMs = async (ms: number) => {
     await cluster.time.pass(ms);
-    return `${cluster.ranks(NEAR)} ${cluster.sides(NEAR)}`;
+    const sides = cluster.sides(NEAR).split(" ");
+    return Array.from(cluster.ranks(NEAR), (rank, i) => `${rank} ${sides[i]}`).join(", ");
   };
   await ranksAndSidesAfterMs(SETTLE_MS);
   return { cluster, keeper, ranksAndSidesAfterMs };
@@ -30,16 +34,20 @@ async function ranked(hosts: readonly HostSpec[] = [A, A, B, B], rttOf?: RankedC
 const confirmed = (keeper: RankKeeper) =>
   keeper
     .current()
-    ?.map(({ confirmedSides }) => confirmedSides?.get(NEAR)?.[0] ?? "-")
-    .join("");
+    ?.map(({ confirmedSides }) => confirmedSides?.get(NEAR) ?? "none")
+    .join(" ");
 
 describe("a client's side", () => {
   test("comes in the write of its rank, and only with a good rank by a policy with a target", async () => {
     const { cluster, keeper, ranksAndSidesAfterMs } = await ranked([A, A, B, B, { ...B, lacksSidecar: true }]);
-    expect(await ranksAndSidesAfterMs(0)).toBe("11335 nnff-");
-    expect([cluster.sides(COST), cluster.writes, confirmed(keeper)]).toEqual(["-----", 5, "nnff-"]);
+    expect(await ranksAndSidesAfterMs(0)).toBe("1 near, 1 near, 3 far, 3 far, 5 none");
+    expect([cluster.sides(COST), cluster.writes, confirmed(keeper)]).toEqual([
+      "none none none none none",
+      5,
+      "near near far far none",
+    ]);
     cluster.change(3, { isLossy: true });
-    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toMatch(/^113[69]5 nnf--$/);
+    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toMatch(/^1 near, 1 near, 3 far, [69] none, 5 none$/);
   });
 
   test("exists if only a rule names the target, and is removed when the policy loses that rule", async () => {
@@ -48,10 +56,10 @@ describe("a client's side", () => {
     await cluster.store("limit", { rules: { links: [{ service: "db", max_latency_ms: 50 }] }, scoring });
     cluster.lead("limit");
     await ranksAndSidesAfterMs(SETTLE_MS);
-    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "nnff"]);
+    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual([ALL_TIE, "near near far far"]);
     await cluster.store("limit", { scoring });
     await ranksAndSidesAfterMs(SETTLE_MS);
-    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual(["1111", "----"]);
+    expect([cluster.ranks("limit"), cluster.sides("limit")]).toEqual([ALL_TIE, "none none none none"]);
   });
 
   test("counts for the status, which says whether the clients show both", async () => {
@@ -70,15 +78,19 @@ describe("a client's side", () => {
 
   test("is near for a slow client in a single zone, so that a spread sends nothing there", async () => {
     const { ranksAndSidesAfterMs } = await ranked([A, A, A, { zone: "slow", label: "a" }]);
-    expect(await ranksAndSidesAfterMs(0)).toBe("1113 nnnn");
+    expect(await ranksAndSidesAfterMs(0)).toBe("1 near, 1 near, 1 near, 3 near");
   });
 
   const [HERE, THERE, SLOW] = [{ zone: "a" }, { zone: "b" }, { zone: "slow" }];
   test.each([
-    ["two unlabelled rooms", [HERE, HERE, THERE, THERE], "nnff"],
-    ["two rooms and a lone slow client", [HERE, HERE, THERE, THERE, SLOW], "nnffn"],
-    ["one room and a lone slow client", [HERE, HERE, HERE, HERE, HERE, SLOW], "nnnnnn"],
-    ["two rooms beside a labelled zone", [A, A, { ...B, label: "a" }, { ...B, label: "a" }, C], "nnnnf"],
+    ["two unlabelled rooms", [HERE, HERE, THERE, THERE], "near near far far"],
+    ["two rooms and a lone slow client", [HERE, HERE, THERE, THERE, SLOW], "near near far far near"],
+    ["one room and a lone slow client", [HERE, HERE, HERE, HERE, HERE, SLOW], "near near near near near near"],
+    [
+      "two rooms beside a labelled zone",
+      [A, A, { ...B, label: "a" }, { ...B, label: "a" }, C],
+      "near near near near far",
+    ],
   ])("comes from measured sites only if no other zone is known: %s", async (_, hosts, sides) => {
     expect((await ranked(hosts)).cluster.sides(NEAR)).toBe(sides);
   });
@@ -88,23 +100,33 @@ describe("a client's side", () => {
       minUs: 200,
       p50Us: a.zone === b.zone ? 300 : 4_000,
     }));
-    expect(cluster.sides(NEAR)).toBe("nnnn");
+    expect(cluster.sides(NEAR)).toBe("near near near near");
   });
 
   test("is held although the rank stays, also by a new leader", async () => {
     const { cluster, ranksAndSidesAfterMs } = await ranked([A, A, B, B], CLOSE);
     cluster.change(1, B);
     const keeper = cluster.lead(NEAR, COST);
-    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual(["1111 nnff", "n-ff"]);
-    expect([await ranksAndSidesAfterMs(40_000), confirmed(keeper), cluster.writes]).toEqual(["1111 nfff", "nfff", 5]);
+    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual([
+      "1 near, 1 near, 1 far, 1 far",
+      "near none far far",
+    ]);
+    expect([await ranksAndSidesAfterMs(40_000), confirmed(keeper), cluster.writes]).toEqual([
+      "1 near, 1 far, 1 far, 1 far",
+      "near far far far",
+      5,
+    ]);
   });
 
   test("stays while the sidecar restarts, but is no reason for a move then", async () => {
     const { cluster, keeper, ranksAndSidesAfterMs } = await ranked();
     cluster.change(3, { lacksSidecar: true });
-    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual(["1133 nnff", "nnf-"]);
+    expect([await ranksAndSidesAfterMs(50_000), confirmed(keeper)]).toEqual([
+      "1 near, 1 near, 3 far, 3 far",
+      "near near far none",
+    ]);
     cluster.change(3, { lacksSidecar: false });
-    expect([await ranksAndSidesAfterMs(SETTLE_MS), cluster.writes]).toEqual(["1133 nnff", 4]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), cluster.writes]).toEqual(["1 near, 1 near, 3 far, 3 far", 4]);
   });
 
   test("is frozen while the target is missing, and changes at once after the failover", async () => {
@@ -112,16 +134,22 @@ describe("a client's side", () => {
     cluster.change(0, { runsDatabase: false });
     cluster.change(4, { isLossy: true });
     cluster.join(B);
-    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual(["111161 nnff-f", "------"]);
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual([
+      "1 near, 1 near, 1 far, 1 far, 6 none, 1 far",
+      "none none none none none none",
+    ]);
     cluster.change(2, { runsDatabase: true });
-    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("111161 ffnn-n");
+    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("1 far, 1 far, 1 near, 1 near, 6 none, 1 near");
   });
 
   test("is lent with the rank, also without a lender, but is no reason for a move", async () => {
     const { cluster, keeper, ranksAndSidesAfterMs } = await ranked();
     for (const host of [A, B, C, {}]) cluster.join(host);
-    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual(["11331331 nnffnffn", "nnff----"]);
-    expect(cluster.sides(COST)).toBe("--------");
+    expect([await ranksAndSidesAfterMs(SETTLE_MS), confirmed(keeper)]).toEqual([
+      "1 near, 1 near, 3 far, 3 far, 1 near, 3 far, 3 far, 1 near",
+      "near near far far none none none none",
+    ]);
+    expect(cluster.sides(COST)).toBe("none none none none none none none none");
   });
 
   test("waits for a system job's failed update if it is the first after an upgrade", async () => {
@@ -132,9 +160,9 @@ describe("a client's side", () => {
     }
     cluster.stuckJobs = [STUCK_SYSTEM_JOB];
     cluster.lead(NEAR, COST);
-    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toBe("1133 ----");
+    expect(await ranksAndSidesAfterMs(SETTLE_MS)).toBe("1 none, 1 none, 3 none, 3 none");
     cluster.stuckJobs = [];
-    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("1133 nnff");
+    expect(await ranksAndSidesAfterMs(ROUND_MS)).toBe("1 near, 1 near, 3 far, 3 far");
   });
 
   test("is removed with its policy, or later if an earlier release has left it behind", async () => {
@@ -142,8 +170,8 @@ describe("a client's side", () => {
     cluster.hosts[1]?.meta.set(sideKey("gone"), "far");
     cluster.lead(COST);
     expect([await ranksAndSidesAfterMs(SETTLE_MS), cluster.sides("gone"), cluster.writes]).toEqual([
-      "---- ----",
-      "----",
+      "- none, - none, - none, - none",
+      "none none none none",
       8,
     ]);
   });

@@ -102,7 +102,11 @@ describe("a lossy zone", () => {
   test("has no side, changes no other policy and no warning, and gets its rank back after the repair", async () => {
     const { cluster, lose } = await ranked("aabbcc");
     expect(await lose(around("c"), 50_000)).toBe("113333");
-    expect([await lose(around("c")), cluster.sides(NEAR), cluster.ranks(COST)]).toEqual(["113366", "nnff--", "111111"]);
+    expect([await lose(around("c")), cluster.sides(NEAR), cluster.ranks(COST)]).toEqual([
+      "113366",
+      "near near far far none none",
+      "111111",
+    ]);
     expect(nodesWithWarnings(cluster.resample(0), NOW_MS).size).toBe(0);
     expect(await lose(undefined)).toBe("113333");
   });
