@@ -30,15 +30,6 @@ export async function whyNoDocker(): Promise<string | null> {
   return (await whyNoControlGroups()) ?? whyNoNamespaces("iptables");
 }
 
-/** With these flags dockerd creates no bridge, so builds and containers must use `--network host`. */
-const WITHOUT_BRIDGE = [
-  "--bridge=none",
-  "--iptables=false",
-  "--ip6tables=false",
-  "--ip-forward=false",
-  "--ip-masq=false",
-];
-
 export class DockerEngine {
   private constructor(
     /** This command prefix runs a program in the node's mount namespace, whose mounts dockerd can see. */
@@ -50,9 +41,8 @@ export class DockerEngine {
     private readonly group: string,
   ) {}
 
-  /** Starts dockerd. If `namespace` is null, it runs in the machine's network, without a bridge or firewall rules. */
-  static async start(namespace: Namespace | null, folder: RunFolder): Promise<DockerEngine> {
-    const name = `docker-${namespace?.address ?? "host"}`;
+  static async start(namespace: Namespace, folder: RunFolder): Promise<DockerEngine> {
+    const name = `docker-${namespace.address}`;
     const engineDir = join(folder.path, name);
     mkdirSync(engineDir, { mode: 0o700 });
     const group = `${basename(folder.path)}-${name}`;
@@ -64,7 +54,6 @@ export class DockerEngine {
       `--pidfile=${join(engineDir, "pid")}`,
       `--host=${endpoint}`,
       `--cgroup-parent=/${group}`,
-      ...(namespace === null ? WITHOUT_BRIDGE : []),
     ];
     // A private /run keeps its sockets in /run/containerd apart from those of other engines.
     const inside = `mount -t tmpfs run /run && exec dockerd ${flags.join(" ")}`;
@@ -102,10 +91,9 @@ export class DockerEngine {
 
   /** Runs a `docker` command and resolves with its stdout. Rejects with its stderr. */
   async docker(...args: string[]): Promise<string> {
-    // The legacy builder is used because Debian's package does not include BuildKit.
     const { stdout } = await run("docker", ["--host", this.endpoint, ...args], {
       maxBuffer: 1 << 26,
-      env: { ...process.env, PATH, DOCKER_BUILDKIT: "0" },
+      env: { ...process.env, PATH },
     });
     return stdout;
   }
@@ -130,9 +118,9 @@ export class DockerEngine {
   }
 }
 
-async function holdMountNamespace(name: string, namespace: Namespace | null, folder: RunFolder): Promise<string[]> {
+async function holdMountNamespace(name: string, namespace: Namespace, folder: RunFolder): Promise<string[]> {
   const command = [
-    ...(namespace?.prefix ?? []),
+    ...namespace.prefix,
     "unshare",
     "--mount",
     "--propagation=private",

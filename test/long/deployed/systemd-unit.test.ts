@@ -39,8 +39,8 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
   beforeAll(async () => {
     folder = testRunFolder();
     root = join(folder.path, "root");
-    await makeDebianTree(root, ["systemd", "nftables", "curl"]);
-    await addNode(root, join(folder.path, "node"), { node: 22, npm: 10 });
+    await makeDebianTree(root, ["systemd", "nftables", "curl", "libatomic1"]);
+    await addNode(root, join(folder.path, "node"));
     const packed = join(folder.path, "packed");
     mkdirSync(packed);
     await run("npm", ["pack", "--pack-destination", packed], { cwd: project });
