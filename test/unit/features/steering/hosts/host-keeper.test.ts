@@ -138,7 +138,7 @@ describe("the measured location of a host", () => {
   test("is the smaller of two distant sites in one Nomad datacenter, which is no valid label", async () => {
     const cluster = new WithDatabaseHosts(
       [{ rttUs: { a: 20_000, b: 300 } }, { rttUs: {}, tag: "replica" }],
-      labelled({ a: 3, b: 2 }).map(({ zone }) => ({ zone })),
+      ["a", "a", "a", "b", "b"].map((zone) => ({ zone })),
     );
     cluster.rttOf = (a, b) => (a.zone === b.zone ? { minUs: 100, p50Us: 150 } : { minUs: 20_000, p50Us: 20_000 });
     await cluster.start();
