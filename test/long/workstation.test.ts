@@ -215,7 +215,8 @@ step("a policy is removed only if no job can be using it, also on a client whose
   ];
   expect(await outputOf(1, ...narrowToken, "hypercore policy remove near-pg")).toContain('namespace "*"');
   expect(await outputOf(0, "hypercore policy remove near-pg")).toContain("Removed near-pg");
-  const onClient = lab.space(1).prefix.join(" ");
+  // With another host's Consul, the command would take the client for a workstation, and not try its sidecar.
+  const onClient = `CONSUL_HTTP_ADDR=${lab.node(1).consul.httpUrl} ${lab.space(1).prefix.join(" ")}`;
   expect(await outputOf(0, `${onClient} hypercore policy remove typo`)).toMatch(/Removed typo.*Using Consul instead/);
   await waitForRanks("near-pg", /^-+$/);
 });
