@@ -177,11 +177,11 @@ scenario(
   "loss and then large packets, each with one start, end and size that match the clock",
   {},
   async (lab, note) => {
-    const dropLargePackets = () => dropAbove([lab.hosts(4), lab.hostsExcept(4)], 1_380);
+    const dropLargePackets = (node: number) => dropAbove([lab.hosts(node), lab.hostsExcept(node)], 1_380);
     const trials = [
-      { kind: "loss", node: 3, begin: () => losePackets(lab, 3), forMs: 122_000, toleranceMs: 15_000 },
+      { kind: "loss", begin: (node: number) => losePackets(lab, node), forMs: 122_000, toleranceMs: 15_000 },
       // Each of the six ends tests large packets every two minutes, and all can do so in the same minute.
-      { kind: "large-packets", node: 4, begin: dropLargePackets, forMs: 168_000, toleranceMs: 100_000 },
+      { kind: "large-packets", begin: dropLargePackets, forMs: 168_000, toleranceMs: 100_000 },
     ];
     const factsOf = ({ sinceMs, untilMs, worst, figures, text }: ListedFault) => ({
       sinceMs,
@@ -190,8 +190,13 @@ scenario(
       figures,
       text,
     });
-    for (const { kind, node, begin, forMs, toleranceMs } of trials) {
-      await begin();
+    const unharmedClients = new Set([3, 4, 2]);
+    for (const { kind, begin, forMs, toleranceMs } of trials) {
+      // A writer that drops large packets also reports that it cannot reach Consul. The next scenario tests that.
+      const writer = await lab.writer();
+      const node = [...unharmedClients].find((number) => number !== writer)!;
+      unharmedClients.delete(node);
+      await begin(node);
       const beganAtMs = Date.now();
       note(`${kind} begins on node-${node}`);
       await sleep(forMs);
