@@ -41,7 +41,7 @@ describe("PolicyRanks", () => {
 
   test("skips the hold-down for two failovers, also after a failed round, but not for the third", async () => {
     const { cluster, settled } = await rankedNear(PRIMARY);
-    const soon = [];
+    const ranksAfter20s = [];
     for (const primary of [2, 4, 0]) {
       await settled();
       cluster.isViewStale = true;
@@ -49,10 +49,11 @@ describe("PolicyRanks", () => {
       cluster.isViewStale = false;
       for (const host of [0, 2, 4]) cluster.change(host, { tags: [host === primary ? "primary" : "replica"] });
       await cluster.time.pass(20_000);
-      soon.push(cluster.ranks(NAME).indexOf("11"));
+      ranksAfter20s.push(cluster.ranks(NAME));
     }
-    expect(soon).toEqual([2, 4, 4]);
-    expect(await settled()).toEqual("113333");
+    const [nearA, nearB, nearC] = ["113333", "331133", "333311"];
+    expect(ranksAfter20s).toEqual([nearB, nearC, nearC]);
+    expect(await settled()).toEqual(nearA);
   });
 
   test("keeps a node worse for moves while it wavers between ranks 3 and 4, but not if it may be the best", async () => {

@@ -69,7 +69,7 @@ describe("TargetHistory", () => {
     expect(isFlapping).toEqual([false, false, true]);
   });
 
-  test("takes another selector for no failover", async () => {
+  test("does not count a change of the policy's tag as a failover", async () => {
     const { cluster, store, ranksAfterSeconds } = await ranked();
     cluster.change(2, { tags: ["standby"] });
     await store({ service: "postgres", tag: "standby" });
