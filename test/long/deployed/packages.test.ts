@@ -121,7 +121,10 @@ describeIfPossible(`npm run package${skipReason === null ? "" : ` (not run here:
     await dpkg("-i", "/var/tmp/first.deb");
     await eventually(beacon, WITHIN);
     expect((await host.exec("systemctl", "show", "-P", "User", NAME)).trim()).toBe(NAME);
-    expect(await host.exec("hypercore", "cluster", "metrics")).toContain("Beacon ID:");
+    const listWith = (...variables: string[]) => host.exec("env", ...variables, "hypercore", "cluster", "metrics");
+    await expect(listWith()).rejects.toThrow("the request has no credential");
+    expect(await listWith(`IBRL_API_TOKEN_FILE=/var/lib/${NAME}/api.token`)).toContain("Beacon ID:");
+    expect(await listWith(`CONSUL_HTTP_TOKEN=${TOKEN}`)).toContain("node-1");
   }, 120_000);
 
   test("the .deb names its packager, and has the licences of all that it contains", async () => {
