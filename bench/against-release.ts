@@ -1,6 +1,6 @@
 /**
- * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with the settings of
- * `hypercore install` run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
+ * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs run side by side, one for
+ * each version. As after `hypercore install`, the sidecars send no events. The kernel counts the bytes and the conntrack entries.
  * A Consul client and smokeping_prober are measured in the same run.
  */
 import { readFile } from "node:fs/promises";
