@@ -22,6 +22,8 @@ const QUIET_MS = 120_000;
 const RANKS_CHANGE_MS = 35_000;
 /** The zone of each client, once it has a label. The manual's managed database is in the second. */
 const ZONES = ["us-east-1a", "us-east-1b", "us-east-1c"];
+/** A node without a price signs this one, in millionths of a dollar per GB. */
+const DEFAULT_PRICE = 10_000;
 const ONE_SERVICE = "the most round trips";
 
 const whyNot = whyNoLab ?? whyNoNewerNomad ?? missing("/usr/bin/python3", "jq", "curl");
@@ -239,7 +241,7 @@ independentCase("a policy in use is neither replaced nor removed", async () => {
 independentCase("the manual's commands change one node's price, and replace only its sidecar", async () => {
   const sidecars = await lab.sidecarIds();
   await lab.run("ID=$ID2", `ALLOC=${sidecars[1]}`, ...printedCommands("price-traffic.md", "ibrl_price="));
-  const prices = async () => (await lab.beacons()).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb ?? null);
-  await eventually(async () => expect(await prices()).toEqual([null, 40_000, null]), WAIT);
+  const prices = async () => (await lab.beacons()).map(({ priceMicroUsdPerGb }) => priceMicroUsdPerGb);
+  await eventually(async () => expect(await prices()).toEqual([DEFAULT_PRICE, 40_000, DEFAULT_PRICE]), WAIT);
   expect((await lab.sidecarIds()).filter((id) => !sidecars.includes(id))).toHaveLength(1);
 });
