@@ -52,7 +52,7 @@ export const LONG_SUITES = [
       "Runs all cases of the simulations and property tests that `npm test` samples. Run it after a change of the " +
       "diagnosis.",
     needs: [],
-    minutes: 8,
+    minutes: 6,
     gate: true,
     isBusy: true,
     tests: SAMPLED_TESTS,
@@ -74,9 +74,8 @@ export const LONG_SUITES = [
       "Tests what spawn, run records, the federation and the bandwidth test do on real clocks: failovers, a partition, " +
       "dozens of workloads at once, logs, and the speed of rate-limited links.",
     needs: ["root"],
-    minutes: 20,
+    minutes: 14,
     gate: true,
-    alone: true,
     tests: ["test/long/complete-parts"],
   },
   {
@@ -84,7 +83,7 @@ export const LONG_SUITES = [
     purpose:
       "Takes five nodes through loss, delay, deaths and a partition, and compares all outputs. It also checks their uptime.",
     needs: ["root"],
-    minutes: 10,
+    minutes: 9,
     gate: true,
     tests: long("lab-states", "lab-blame"),
   },
@@ -119,7 +118,7 @@ export const LONG_SUITES = [
     name: "laptop",
     purpose: "Runs commands on a host without agents.",
     needs: ["root"],
-    minutes: 3,
+    minutes: 1,
     gate: true,
     tests: long("laptop"),
   },
@@ -128,7 +127,7 @@ export const LONG_SUITES = [
     purpose:
       "Runs the code blocks of the how-to pages on a workstation with ACLs and mTLS, and a newcomer's pages on one of three machines.",
     needs: ["root", "micromamba"],
-    minutes: 25,
+    minutes: 20,
     gate: true,
     tests: long("how-to"),
   },
@@ -138,7 +137,8 @@ export const LONG_SUITES = [
       "Tests ranks beside a leader of the last release and without Consul, the policy commands of a workstation, " +
       "`--nomad-eligibility` with pools and volumes, and the ranks that new clients borrow.",
     needs: ["root", "micromamba"],
-    minutes: 41,
+    minutes: 30,
+    gate: true,
     tests: long("ranks", "workstation", "eligibility-pools", "borrowed-ranks"),
   },
   {
@@ -147,7 +147,7 @@ export const LONG_SUITES = [
       "Tests on Nomad 1.11.3 that ranks, eligibility, the install and the uninstall revive no failed or rejected " +
       "update, and plays 600 generated histories of jobs.",
     needs: ["root", "micromamba"],
-    minutes: 18,
+    minutes: 19,
     gate: true,
     tests: long("rank-writes", "job-histories"),
   },
@@ -157,7 +157,8 @@ export const LONG_SUITES = [
       "Takes a database's hosts without sidecars or labels through location, a failover, a firewall, loss, a " +
       "silence and death, after `hypercore install`.",
     needs: ["root", "micromamba"],
-    minutes: 15,
+    minutes: 10,
+    gate: true,
     tests: long("database-hosts"),
   },
   {
@@ -174,7 +175,7 @@ export const LONG_SUITES = [
       "client's requests, and a fault every ten minutes. It has the first three of the nine faults. With " +
       "`HYPERCORE_TEST_SOAK_MINUTES=90` it has all, and checks that memory stays flat. 10080 makes it last a week.",
     needs: ["root", "micromamba"],
-    minutes: 40,
+    minutes: 36,
     gate: true,
     tests: long("soak"),
   },
@@ -195,7 +196,7 @@ export const LONG_SUITES = [
       "Cuts the power of the database's zone during an election in Nomad, under jobs from `policy render --spread`. " +
       "They must keep serving, and use both sides after the zone's return and after drains.",
     needs: ["root", "micromamba"],
-    minutes: 40,
+    minutes: 26,
     gate: true,
     tests: long("zone-loss"),
   },
@@ -235,7 +236,7 @@ export const LONG_SUITES = [
       "Makes the usual mistakes of a first policy, follows each piece of advice, names each kind of target, and " +
       "fails over with one client in each zone.",
     needs: ["root", "micromamba"],
-    minutes: 22,
+    minutes: 17,
     gate: true,
     tests: long("first-policy"),
   },
@@ -245,7 +246,8 @@ export const LONG_SUITES = [
       "Takes over 30 shapes of jobs, some with a broken allocation, through one failover under requests, and checks the " +
       "warnings of each. It also tries a token that lacks `service:read`. CI runs its short form.",
     needs: ["root", "micromamba"],
-    minutes: 42,
+    minutes: 32,
+    gate: true,
     tests: long("shape-table", "hidden-services"),
   },
   {
@@ -263,7 +265,7 @@ export const LONG_SUITES = [
     name: "deployed",
     purpose: 'Tests the packages, Docker jobs, the systemd unit and the check "Network".',
     needs: ["root", "Go", "docker.io", "debootstrap", "systemd-container"],
-    minutes: 30,
+    minutes: 14,
     gate: true,
     tests: ["test/long/deployed"],
   },
@@ -359,7 +361,7 @@ export const LONG_SUITES = [
       "Follows `hypercore install` on Nomad 1.11.3 with ACLs and TLS through a reboot, new and replaced clients and " +
       "a bad update, to the uninstall. CI runs its short form, `test/integration/journey.test.ts`.",
     needs: ["root", "micromamba", "Patroni"],
-    minutes: 20,
+    minutes: 11,
     gate: true,
     tests: long("journey"),
   },
@@ -392,7 +394,7 @@ export const LONG_SUITES = [
       "Updates an install of the last release with its keys, policies, bills and incidents, on Nomad 1.11.3 with ACLs. " +
       "Other updates fail and must be reverted: after an interrupted run, beside an old client, and after Nomad's own revert.",
     needs: ["root", "micromamba"],
-    minutes: 20,
+    minutes: 19,
     gate: true,
     tests: long("update", "failed-updates"),
   },
@@ -402,7 +404,7 @@ export const LONG_SUITES = [
       "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
       "release, ranks, a failover, and the status line without a leader.",
     needs: [],
-    minutes: 10,
+    minutes: 13,
     gate: true,
     tests: long("controller"),
   },
