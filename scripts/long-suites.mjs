@@ -404,7 +404,7 @@ export const LONG_SUITES = [
       "Tests `hypercore controller` with Consul's ACLs: hand-overs with a placer and a controller of the last " +
       "release, ranks, a failover, and the status line without a leader.",
     needs: [],
-    minutes: 13,
+    minutes: 12,
     gate: true,
     tests: long("controller"),
   },
