@@ -91,7 +91,7 @@ export const LONG_SUITES = [
     name: "restarts",
     purpose: "Restarts nodes, agents and leaders in quick succession, and looks for leaks.",
     needs: [],
-    minutes: 2,
+    minutes: 3,
     gate: true,
     tests: long("restarts"),
   },
