@@ -1,6 +1,6 @@
 /**
- * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs run side by side, one for
- * each version. As after `hypercore install`, the sidecars send no events. The kernel counts the bytes and the conntrack entries.
+ * Compares the cost of an idle sidecar and of `cluster metrics` with the last release. Two labs with the settings of
+ * `hypercore install` run side by side, one for each version. The kernel counts the bytes and the conntrack entries.
  * A Consul client and smokeping_prober are measured in the same run.
  */
 import { readFile } from "node:fs/promises";
@@ -12,6 +12,7 @@ import { PROBE_PORT } from "../test/harness/lab-faults.js";
 import { missing } from "../test/harness/needs.js";
 import { builtRelease, LAST_RELEASE, whyNoRelease } from "../test/harness/released.js";
 import { smokepingProgram, startSmokeping } from "./gray-faults/smokeping.js";
+import { INSTALLED_ENV } from "./nomad-load/daemon.js";
 import { backgroundCpuTicks, childCpuTicks, clockTicksPerSecond, cpuTicks, memory, privateMb } from "./proc.js";
 import { median, type Report, runBench } from "./report.js";
 
@@ -107,8 +108,9 @@ async function startLab(project: string, hosts: number): Promise<Lab> {
   const lab = await Lab.start(0, { spare: hosts });
   const start = async (host: Host): Promise<void> => {
     host.project = project;
-    host.flags.push("--beacon-events=off");
     host.dropRoot();
+    // The host's `env` would also apply to the commands, which users run without these settings.
+    host.launcher.unshift(...Object.entries(INSTALLED_ENV).map(([name, value]) => `${name}=${value}`));
     await host.space.exec("nft", COUNTING_RULES);
     await host.start();
   };
