@@ -1,5 +1,6 @@
 /** Reads a running cluster for integration tests: Consul's catalog, and a sidecar's node list and metrics. */
-import { BEACON, STATE, verifyRecord } from "../../src/beacon/records/envelope.js";
+import { parseSignedDocument, stateKey } from "../../src/beacon/records/consul-documents.js";
+import { BEACON, STATE, verifyRecord, verifyStatement } from "../../src/beacon/records/envelope.js";
 import type { LocalNode } from "../../src/dev/local-cluster.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
@@ -31,6 +32,16 @@ export function stateIn({ node, sealed_state: sealed = "" }: ListedState, skewMs
   const context = { node: node.name, datacenter: node.datacenter, nowMs: Date.now(), skewMs };
   const opened = verifyRecord(STATE, Buffer.from(sealed, "base64"), context);
   return opened.ok ? opened.verified.record : undefined;
+}
+
+/**
+ * Returns the ID of the Nomad client in the node's state in Consul KV. `cluster spawn` skips a node until that ID is stored,
+ * which can be seconds after the node's own sidecar lists it.
+ */
+export async function storedClientId({ consul, name }: LocalNode): Promise<string | undefined> {
+  const [{ Value }] = await consul.getJson<[{ Value: string }]>(`/v1/kv/${stateKey(name)}`);
+  const state = verifyStatement(STATE, parseSignedDocument(Buffer.from(Value, "base64"))?.sealed ?? new Uint8Array());
+  return state.ok ? state.signed.record.nomadNodeId : undefined;
 }
 
 /** Returns whether the node has signed that it stalls too much to measure. It then publishes no latency or loss. */

@@ -10,6 +10,7 @@ import {
 import { runCli } from "./built-cli.js";
 import { eventually, startTestCluster, stopTestCluster } from "./cluster.js";
 import { notRoot } from "./needs.js";
+import { storedClientId } from "./observe.js";
 import { tempDir } from "./temp-dir.js";
 
 const START_TIMEOUT_MS = 600_000; // The programs may have to be built first.
@@ -58,6 +59,7 @@ export function useWorkloadCluster(): void {
               capabilities?.includes("raw_exec") && (notRoot !== null || capabilities.includes("exec")),
           ),
         ).toHaveLength(3);
+        for (const one of cluster.nodes) expect(await storedClientId(one)).toBe(await nomadIdOf(one.name));
       },
       { timeoutMs: 60_000 },
     );

@@ -10,7 +10,7 @@ import { detectHostRuntimes } from "../../../src/sidecar/measure/host.js";
 import { runCli } from "../../harness/built-cli.js";
 import { eventually } from "../../harness/cluster.js";
 import { type DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
-import { listedNode, sidecarOf } from "../../harness/observe.js";
+import { listedNode, sidecarOf, stateIn, storedClientId } from "../../harness/observe.js";
 import { Lab } from "../../harness/lab.js";
 
 const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
@@ -77,10 +77,11 @@ withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipRea
       ],
     });
     await eventually(async () => {
-      for (const { name } of cluster.nodes)
-        expect((await listedNode(sidecarOf(cluster.nodes[0]), name)).beacon?.["node_capabilities"]).toEqual(
-          expect.arrayContaining(["container", "docker"]),
-        );
+      for (const one of cluster.nodes) {
+        const listed = await listedNode(sidecarOf(cluster.nodes[0]), one.name);
+        expect(listed.beacon?.["node_capabilities"]).toEqual(expect.arrayContaining(["container", "docker"]));
+        expect([stateIn(listed)?.nomadNodeId, await storedClientId(one)]).not.toContain(undefined);
+      }
     }, WITHIN);
   }, 300_000);
   afterAll(() => lab?.end(), 120_000);
