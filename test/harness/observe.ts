@@ -4,6 +4,7 @@ import { BEACON, STATE, verifyRecord, verifyStatement } from "../../src/beacon/r
 import type { LocalNode } from "../../src/dev/local-cluster.js";
 import type { ConsulAgent } from "../../src/dev/agents/consul-agent.js";
 import type { SidecarProcess } from "../../src/dev/agents/sidecar-process.js";
+import { kvText } from "./tampering.js";
 
 export interface ListedState {
   node: { id: string; ip: string; name: string; datacenter: string };
@@ -39,8 +40,8 @@ export function stateIn({ node, sealed_state: sealed = "" }: ListedState, skewMs
  * which can be seconds after the node's own sidecar lists it.
  */
 export async function storedClientId({ consul, name }: LocalNode): Promise<string | undefined> {
-  const [{ Value }] = await consul.getJson<[{ Value: string }]>(`/v1/kv/${stateKey(name)}`);
-  const state = verifyStatement(STATE, parseSignedDocument(Buffer.from(Value, "base64"))?.sealed ?? new Uint8Array());
+  const document = parseSignedDocument(Buffer.from(await kvText(consul, stateKey(name))));
+  const state = verifyStatement(STATE, document?.sealed ?? new Uint8Array());
   return state.ok ? state.signed.record.nomadNodeId : undefined;
 }
 

@@ -12,6 +12,7 @@ import { eventually } from "../../harness/cluster.js";
 import { type DockerEngine, whyNoDocker } from "../../harness/docker-engine.js";
 import { listedNode, sidecarOf, stateIn, storedClientId } from "../../harness/observe.js";
 import { Lab } from "../../harness/lab.js";
+import { defineUnless } from "../../harness/needs.js";
 
 const PRICES = ["0.001", "0.002"]; // node-1 is the cheapest.
 const CHEAPEST = { version: 2, name: "cheapest", mode: "enforce", scoring: { price_weight: 1 } };
@@ -42,8 +43,7 @@ let engines: DockerEngine[] = [];
 let cluster: LocalCluster;
 
 const skipReason = await whyNoDocker();
-const withDocker = skipReason === null ? describe : describe.skip;
-withDocker(`docker driver${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
+defineUnless(skipReason, "docker driver", () => {
   beforeAll(async () => {
     lab = await Lab.start(0, { spare: 2 });
     engines = await Promise.all(lab.hosts.map((_, index) => lab.startDocker(index)));

@@ -16,6 +16,7 @@ import { makeDebianTree, whyNoDebianTree } from "../../harness/debian-tree.js";
 import { beaconIn, type Instance } from "../../harness/observe.js";
 import { SystemdHost, whyNoSystemdHost } from "../../harness/systemd-host.js";
 import { Lab } from "../../harness/lab.js";
+import { defineUnless } from "../../harness/needs.js";
 
 const run = promisify(execFile);
 const NAME = "hypercore-ibrl";
@@ -40,8 +41,7 @@ const packageFile = (ending: string): string => {
 };
 
 const skipReason = (await whyNoSystemdHost()) ?? (await whyNoDebianTree());
-const describeIfPossible = skipReason === null ? describe : describe.skip;
-describeIfPossible(`npm run package${skipReason === null ? "" : ` (not run here: ${skipReason})`}`, () => {
+defineUnless(skipReason, "npm run package", () => {
   beforeAll(async () => {
     const env = { ...process.env, DEBFULLNAME: "A Packager", DEBEMAIL: "packager@example.org" };
     await run(process.execPath, ["scripts/package.mjs"], { cwd: builtProject(), env });
