@@ -18,17 +18,16 @@ interface ProbeBase {
 export interface ReceivedProbe extends ProbeBase {
   outcome: "received";
   rttUs: number;
+  /** True if the time comes from four timestamps of the two kernels, so that it includes no wait for a CPU. */
+  isExact?: true;
   /** The reflector gave its reply this sequence number. */
   reflectorSequence: number;
   /** True if the reply to a later probe arrived first (RFC 4737). */
   reordered: boolean;
 }
 
-/**
- * A probe that got a reply while the sender's event loop was stalled. It counts as received, but has no round-trip
- * time.
- */
-export interface DiscardedProbe extends Omit<ReceivedProbe, "outcome" | "rttUs"> {
+/** A probe whose reply came in time, but gave no usable round-trip time. It counts as received. */
+export interface DiscardedProbe extends Omit<ReceivedProbe, "outcome" | "rttUs" | "isExact"> {
   outcome: "discarded";
 }
 
@@ -71,7 +70,7 @@ export interface LinkSummary {
   /** The number of probes that got a reply in time. */
   received: number;
   lost: number;
-  /** The number of received probes that have no round-trip time because the sender stalled. */
+  /** The number of received probes that have no round-trip time. */
   discarded: number;
   late: number;
   duplicates: number;
@@ -82,6 +81,8 @@ export interface LinkSummary {
   /** Absent if the reflector does not number its replies itself. */
   direction?: LossDirection;
   rtt?: RttSummary;
+  /** True if `rtt`, `jitterUs` and `pdv` come from exact times. They cover only times of the same kind as the newest. */
+  isExact?: true;
   /** The smoothed jitter of RFC 3550 at the end of the window. It is absent with fewer than two replies. */
   jitterUs?: number;
   pdv?: { p95Us: number; p99Us: number };
@@ -90,6 +91,8 @@ export interface LinkSummary {
 /** The state that is carried over from the samples before the window, so that jitter and loss direction have no gap. */
 export interface StateBeforeWindow {
   jitter?: JitterState | undefined;
+  /** True if `jitter` comes from exact times. */
+  isExact?: true | undefined;
   /** From the last reply before the window. The first lost probes in the window are counted from it. */
   reflectorSequence?: number;
 }
@@ -110,19 +113,20 @@ export function summarizeProbes(
   bounds: WindowBounds,
   carry: StateBeforeWindow = {},
 ): LinkSummary {
-  const counts = { discarded: 0, lost: 0, late: 0, duplicate: 0 };
+  const counts = { received: 0, discarded: 0, lost: 0, late: 0, duplicate: 0 };
+  const isExact = samples.findLast((sample) => sample.outcome === "received")?.isExact;
   const rttsUs: number[] = [];
   let reordered = 0;
   for (const sample of samples) {
-    if (sample.outcome === "received") rttsUs.push(sample.rttUs);
-    else counts[sample.outcome] += 1;
+    counts[sample.outcome] += 1;
+    if (sample.outcome === "received" && sample.isExact === isExact) rttsUs.push(sample.rttUs);
     if (sample.outcome !== "lost" && sample.reordered) reordered += 1;
   }
   const { discarded, lost } = counts;
-  const received = rttsUs.length + discarded;
+  const received = counts.received + discarded;
   const sent = received + lost;
   const sorted = new Float64Array(rttsUs).sort();
-  const jitter = updateJitter(carry.jitter, rttsUs);
+  const jitter = updateJitter(carry.isExact === isExact ? carry.jitter : undefined, rttsUs);
   const { reflector = "detect" } = bounds;
   // Without loss, a stateful reflector's replies add no evidence, so collecting them is skipped.
   const evidence = lost === 0 && reflector === "stateful" ? [] : samples.flatMap(directionEvidence);
@@ -141,6 +145,7 @@ export function summarizeProbes(
     bursts: lost === 0 ? { count: 0, longest: 0, open: 0 } : lossBursts(samples, lost),
   };
   if (sent > 0) summary.lossRatio = lost / sent;
+  if (isExact) summary.isExact = true;
   if (direction !== undefined) summary.direction = direction;
   if (jitter?.jitterUs !== undefined && rttsUs.length > 0) summary.jitterUs = jitter.jitterUs;
   const minUs = sorted[0];

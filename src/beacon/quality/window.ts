@@ -44,11 +44,13 @@ export class ProbeWindow {
   }
 
   private dropOldestSamples(count: number): void {
+    const before = this.stateBeforeWindow;
     for (const sample of this.samples.splice(0, count)) {
       if (sample.outcome !== "received" && sample.outcome !== "discarded") continue;
-      if (sample.outcome === "received")
-        this.stateBeforeWindow.jitter = updateJitter(this.stateBeforeWindow.jitter, [sample.rttUs]);
-      this.stateBeforeWindow.reflectorSequence = sample.reflectorSequence;
+      before.reflectorSequence = sample.reflectorSequence;
+      if (sample.outcome === "discarded") continue;
+      before.jitter = updateJitter(before.isExact === sample.isExact ? before.jitter : undefined, [sample.rttUs]);
+      before.isExact = sample.isExact;
     }
   }
 }

@@ -27,6 +27,11 @@ export interface ProbeReport {
   incoming: IncomingSession[];
   sender: SenderCounters;
   reflector: ReflectorCounters;
+  /**
+   * The host's delay: how long each probe that was answered since the previous report had waited between its arrival in
+   * the kernel and its reading by this thread. It is empty without the kernel's timestamps.
+   */
+  hostDelaysUs?: number[];
   /** Up to four addresses from which unknown senders have probed since the previous report. */
   callers: string[];
   /** The IDs of the peers whose probes arrive. */
