@@ -2,19 +2,22 @@
  * Writes this node's newest records to Consul: the state to KV, and the beacon to the service registration and as a
  * user event. The three targets are independent, and each has at most one write in flight, so a slow one delays neither
  * the others nor the TTL check. A record that could not be written is replaced by the next one.
+ *
+ * A change of the service waits for the window that all sidecars share (`CATALOG_WINDOW`). A service that Consul lacks,
+ * or has with another key or address, is registered at once.
  */
 import { EVENT_NAME, stateKey } from "../../beacon/records/consul-documents.js";
 import type { Verified } from "../../beacon/records/envelope.js";
-import type { Beacon, NodeState, RecordHeader } from "../../beacon/records/record.js";
+import type { Beacon, NodeState } from "../../beacon/records/record.js";
 import type { PinStore } from "../../beacon/trust/pins.js";
 import type { ConsulApi } from "../../agents/consul/api.js";
 import type { Backoff } from "../../runtime/limits/backoff.js";
-import type { Clock } from "../../runtime/clock.js";
+import { type Clock, msUntilTick } from "../../runtime/clock.js";
 import type { WriteTarget } from "../../runtime/telemetry/metrics/publish.js";
 import type { Self, SignedRecords } from "../self/self.js";
 import type { PublishTelemetry } from "./publish-telemetry.js";
 import type { OwnDiagnosis } from "../view/own-diagnosis.js";
-import { type CadenceLimits, TYPICAL_BEACON_BYTES } from "../self/cadence.js";
+import { type CadenceLimits, CATALOG_WINDOW, TYPICAL_BEACON_BYTES } from "../self/cadence.js";
 import { STARTUP_WRITES_PER_NODE, firstWriteDelayMs } from "./first-write.js";
 import type { OwnPin } from "./own-key/own-pin.js";
 import { Registration } from "./registration.js";
@@ -64,6 +67,10 @@ export class RecordWrites {
   #pendingPinCheck: Promise<void> | undefined;
   #nextEventMs: number;
   #eventBytes = TYPICAL_BEACON_BYTES;
+  /** This node's random moment in each window, counted from the window's start. */
+  #windowOffsetMs: number | undefined;
+  /** True while a write of the service waits for the window. It is not in flight, so nothing else waits for it. */
+  #isAwaitingWindow = false;
   readonly #inFlight = new Map<WriteTarget, Promise<void>>();
 
   constructor(private readonly deps: RecordWritesDeps) {
@@ -163,7 +170,7 @@ export class RecordWrites {
    * newest when it begins.
    */
   offer(records: SignedRecords, signal: AbortSignal): void {
-    const { self, diagnosis } = this.deps;
+    const { self } = this.deps;
     const mayWrite = (this.#startupDelay ??= this.#awaitStartupDelay(signal));
     const newest = () => mayWrite.then(() => self.newest ?? records);
     // The order is pin, state, beacon. Peers must find the key in KV before they see a record signed with it, and they
@@ -172,18 +179,10 @@ export class RecordWrites {
       this.#startWrite("service", async () => {
         if (this.#serviceThrottle.last === undefined) await this.#inFlight.get("kv");
         const { beacon } = await newest();
-        await this.#writeIfDue("service", this.#serviceThrottle, beacon, BEACON_INTERVAL_FACTOR, signal, async () => {
-          const address = self.node?.address ?? "";
-          if (await this.#registration.register(beacon, diagnosis.current, address, signal))
-            self.writeBudget.addDebt(1);
-        });
+        await this.#offerBeacon(beacon, signal);
       });
     this.#startWrite("kv", async () => {
-      const { state } = await newest();
-      const isWritten = await this.#writeIfDue("kv", this.#stateThrottle, state, 1, signal, async () => {
-        await this.#stateWriter.write(state, { signal }, await this.#digestWriter.planUpdate(state, { signal }));
-        this.#stateIndex = await this.#readStateIndex(state.record.node, signal).catch(() => "");
-      });
+      const isWritten = await this.#offerState((await newest()).state, signal);
       self.published = this.#stateThrottle.last;
       if (!isWritten) return;
       self.hasPublished = true;
@@ -243,27 +242,52 @@ export class RecordWrites {
     });
   }
 
-  /**
-   * Writes the record if it is due, and returns true if it was written. An unchanged record is due after
-   * `intervalFactor` publish intervals.
-   */
-  async #writeIfDue<R extends RecordHeader>(
-    target: WriteTarget,
-    writer: ThrottledWriter<R>,
-    { record }: Verified<R>,
-    intervalFactor: number,
-    signal: AbortSignal,
-    write: () => Promise<void>,
-  ): Promise<boolean> {
+  /** Writes the state if it is due, and returns true if it was written. */
+  async #offerState(state: Verified<NodeState>, signal: AbortSignal): Promise<boolean> {
     await this.#ensurePin(signal);
-    let writeReason: WriteReason | undefined;
-    const intervalMs = this.deps.self.cadence.publishIntervalMs * intervalFactor;
-    const offer = () =>
-      writer.offer(record, intervalMs, (reason) => {
-        writeReason = reason;
-        return write();
+    const { reason, outcome } = this.#stateThrottle.reserve(state.record);
+    const write = async () =>
+      outcome ??
+      this.#stateThrottle.write(state.record, this.deps.self.cadence.publishIntervalMs, async () => {
+        await this.#stateWriter.write(state, { signal }, await this.#digestWriter.planUpdate(state, { signal }));
+        this.#stateIndex = await this.#readStateIndex(state.record.node, signal).catch(() => "");
       });
-    return (await this.#writeAndReportOutcome(target, signal, offer, () => writeReason)) === "written";
+    return (await this.#writeAndReportOutcome("kv", signal, write, reason)) === "written";
+  }
+
+  /** Registers the beacon if it is due, at once or in the next window. */
+  async #offerBeacon(beacon: Verified<Beacon>, signal: AbortSignal): Promise<void> {
+    const { self, observer } = this.deps;
+    if (this.#isAwaitingWindow && this.#serviceThrottle.last !== undefined) return;
+    await this.#ensurePin(signal);
+    // The token is taken before the wait, because the state's writes could otherwise use up the budget first.
+    const { reason, outcome } = this.#serviceThrottle.reserve(beacon.record);
+    if (reason === undefined) observer.wrote("service", outcome);
+    else if (reason === "first" || !self.cadence.hasCatalogWindow) await this.#register(beacon, reason, signal);
+    else void this.#registerInWindow(reason, signal);
+  }
+
+  /** Registers the beacon that is newest at this node's moment in the next window. Never rejects. */
+  async #registerInWindow(reason: WriteReason, signal: AbortSignal): Promise<void> {
+    const { clock, random, self } = this.deps;
+    this.#windowOffsetMs ??= random() * CATALOG_WINDOW.lengthMs;
+    this.#isAwaitingWindow = true;
+    await clock.sleep(msUntilTick(clock.nowMs() - this.#windowOffsetMs, CATALOG_WINDOW.periodMs), signal);
+    this.#isAwaitingWindow = false;
+    const { records } = self;
+    // After `forget()`, the newest beacon can have a former key, and the next tick registers a new one anyway.
+    if (signal.aborted || records === undefined || this.#serviceThrottle.last === undefined) return;
+    this.#startWrite("service", () => this.#register(records.beacon, reason, signal));
+  }
+
+  async #register(beacon: Verified<Beacon>, reason: WriteReason, signal: AbortSignal): Promise<void> {
+    const { self, diagnosis } = this.deps;
+    const write = () =>
+      this.#serviceThrottle.write(beacon.record, self.cadence.publishIntervalMs * BEACON_INTERVAL_FACTOR, async () => {
+        if (await this.#registration.register(beacon, diagnosis.current, self.node?.address ?? "", signal))
+          self.writeBudget.addDebt(1);
+      });
+    await this.#writeAndReportOutcome("service", signal, write, reason);
   }
 
   async #fireEvent({ sealed }: Verified<Beacon>, signal: AbortSignal): Promise<void> {
@@ -286,12 +310,12 @@ export class RecordWrites {
     target: WriteTarget,
     signal: AbortSignal,
     act: () => Promise<WriteOutcome>,
-    writeReason: () => WriteReason | undefined = () => undefined,
+    reason?: WriteReason,
   ): Promise<WriteOutcome> {
     const { observer } = this.deps;
     try {
       const outcome = await act();
-      observer.wrote(target, outcome, undefined, writeReason());
+      observer.wrote(target, outcome, undefined, reason);
       return outcome;
     } catch (error) {
       if (!signal.aborted) observer.wrote(target, "failed", error);

@@ -14,6 +14,18 @@ export const TYPICAL_BEACON_BYTES = 180;
 /** Consul and Serf add this much to a user event's payload for IDs, names and msgpack framing (measured on 1.20). */
 const EVENT_OVERHEAD_BYTES = 130;
 
+/**
+ * The sidecars change Consul's catalog only in the first `lengthMs` of each `periodMs` on the wall clock. Nomad renders a
+ * template after 5 s without a change of its data, or else after four minutes, and a template over all services watches
+ * ours too. The gap of 8 s leaves 3 s for slow writes and for clocks that differ.
+ */
+export const CATALOG_WINDOW = { periodMs: 10_000, lengthMs: 2_000 };
+/**
+ * This many sidecars leave enough gaps by chance, so a window would only delay their reports. Even if each writes every
+ * 20 s, five times as often as at rest, a template waits 10 s on average.
+ */
+const MAX_SIDECARS_WITHOUT_WINDOW = 5;
+
 export interface CadenceLimits {
   /** The node measures and renews its TTL check at this interval. It is also the shortest interval between events. */
   measureIntervalMs: number;
@@ -42,6 +54,8 @@ export interface Cadence {
    * cluster is so large that they would come less often than KV writes.
    */
   eventMs: number | null;
+  /** True if the node changes its service and checks only in `CATALOG_WINDOW`. */
+  hasCatalogWindow: boolean;
   /** The node's share of the cluster's write budget. It refills a token bucket of size `writeBurst`. */
   writesPerS: number;
   writeBurst: number;
@@ -64,8 +78,14 @@ export function computeCadence(
   members = sidecars,
 ): Cadence {
   const n = Math.max(1, sidecars);
-  // Unchanged records use only half of the write budget, so that a token is left when a value changes.
-  const publishIntervalMs = Math.max(limits.publishIntervalMinMs, (n / CLUSTER_WRITES_PER_S) * 4_000);
+  const hasCatalogWindow = n > MAX_SIDECARS_WITHOUT_WINDOW;
+  const publishIntervalMs = Math.max(
+    limits.publishIntervalMinMs,
+    // Unchanged records use only half of the write budget, so that a token is left when a value changes.
+    (n / CLUSTER_WRITES_PER_S) * 4_000,
+    // A beacon, which is valid for three intervals, must not expire while the next one waits for the window.
+    hasCatalogWindow ? 2 * CATALOG_WINDOW.periodMs : 0,
+  );
   const eventMs = Math.max(
     limits.measureIntervalMs,
     n * (4_000 / gossipCapacityPerS(Math.max(n, members), sealedBytes)),
@@ -74,6 +94,7 @@ export function computeCadence(
     publishIntervalMs,
     validityMs: Math.ceil(Math.max(limits.validityMinMs, 3 * publishIntervalMs) / 1_000) * 1_000,
     eventMs: limits.beaconEvents && eventMs <= publishIntervalMs ? eventMs : null,
+    hasCatalogWindow,
     writesPerS: Math.min(1, CLUSTER_WRITES_PER_S / n),
     writeBurst: 3,
     usagePeriods: Math.max(2, Math.min(24, Math.floor(20_000 / n))),

@@ -5,7 +5,7 @@ import { Backoff } from "../../../../src/runtime/limits/backoff.js";
 import { OwnPin } from "../../../../src/sidecar/publish/own-key/own-pin.js";
 import { RecordSigner } from "../../../../src/sidecar/publish/record-signer.js";
 import { RecordWrites } from "../../../../src/sidecar/publish/record-writes.js";
-import { DEFAULT_LIMITS } from "../../../../src/sidecar/self/cadence.js";
+import { computeCadence, DEFAULT_LIMITS, TYPICAL_BEACON_BYTES } from "../../../../src/sidecar/self/cadence.js";
 import { loadSelf } from "../../../../src/sidecar/self/self.js";
 import { ModelConsul } from "../../../harness/model-consul.js";
 import { NOW_MS, state } from "../../../harness/records.js";
@@ -47,12 +47,16 @@ function fixture(limits = DEFAULT_LIMITS) {
       },
     },
   });
+  const offer = (capabilities: string[], until = signal) => {
+    self.newest = new RecordSigner(self, clock, 1).sign(NODE, { capabilities }, 300_000);
+    writes.offer(self.newest, until);
+    return writes.idle();
+  };
   /** Offers new records after 5 s, and returns the outcomes of the writes, sorted. */
   const tick = async (capabilities: string[] = []) => {
     await clock.pass(5_000);
     reports.length = 0;
-    writes.offer(new RecordSigner(self, clock, 1).sign(NODE, { capabilities }, 300_000), signal);
-    await writes.idle();
+    await offer(capabilities);
     return [...reports].sort();
   };
   const stored = async () => ({
@@ -60,7 +64,7 @@ function fixture(limits = DEFAULT_LIMITS) {
     hasPin: (await consul.kvGet(pinKey("dc1", NODE.node))).value !== null,
     hasService: (await consul.localService(SERVICE_NAME)) !== null,
   });
-  return { consul, self, writes, reports, tick, stored };
+  return { clock, consul, self, writes, reports, offer, tick, stored };
 }
 
 describe("RecordWrites", () => {
@@ -150,5 +154,121 @@ describe("RecordWrites", () => {
       "pin written",
       "service written",
     ]);
+  });
+});
+
+describe("RecordWrites with a catalog window", () => {
+  /**
+   * Returns a node that registered 3 s after the start of a window. Its own moment is 1 s after each start. `registered`
+   * gets the time of each later registration, counted from that window, and the capabilities in its tags.
+   */
+  async function registeredNode(sidecars = 6) {
+    const node = fixture();
+    const { clock, consul, self } = node;
+    self.cadence = computeCadence(sidecars, TYPICAL_BEACON_BYTES);
+    const startMs = Math.ceil(NOW_MS / 10_000) * 10_000;
+    const passUntil = (seconds: number) => clock.pass(startMs + seconds * 1_000 - clock.nowMs());
+    await passUntil(3);
+    await node.offer([]);
+    const registered: string[] = [];
+    const register = consul.registerService.bind(consul);
+    consul.registerService = (service) => {
+      const capabilities = service.tags.filter((tag) => tag.endsWith("pu"));
+      registered.push([`${(clock.nowMs() - startMs) / 1_000} s`, ...capabilities].join(" "));
+      return register(service);
+    };
+    await passUntil(13);
+    node.reports.length = 0;
+    return { ...node, registered, passUntil };
+  }
+
+  test("registers at once the first time", async () => {
+    expect(await (await registeredNode()).stored()).toMatchObject({ hasService: true });
+  });
+
+  test.each([
+    [5, "13 s gpu"],
+    [6, "21 s gpu"],
+    [300, "21 s gpu"],
+  ])("with %i sidecars, registers a change of the 13th second at %s", async (sidecars, expected) => {
+    const { offer, passUntil, registered } = await registeredNode(sidecars);
+    await offer(["gpu"]);
+    await passUntil(60);
+    expect(registered).toEqual([expected]);
+  });
+
+  test("registers only the newest beacon, and counts that one as written", async () => {
+    const { offer, passUntil, registered } = await registeredNode();
+    for (const [index, capability] of ["gpu", "tpu", "tpu", "tpu"].entries()) {
+      await offer([capability]);
+      await passUntil(18 + 5 * index);
+    }
+    expect(registered).toEqual(["21 s tpu"]);
+  });
+
+  test("takes its token before it waits, so that later writes to KV cannot delay it", async () => {
+    const { clock, self, offer, passUntil, registered } = await registeredNode(1_000);
+    await offer(["gpu"]);
+    await passUntil(20.9);
+    while (self.writeBudget.tryTake(clock.monoMs()));
+    await passUntil(22);
+    expect(registered).toEqual(["21 s gpu"]);
+  });
+
+  test("writes KV and passes the TTL while it waits, and then announces the new state with a new beacon", async () => {
+    const { consul, writes, reports, offer, passUntil, registered } = await registeredNode();
+    await offer(["gpu"]);
+    await passUntil(18);
+    await consul.kvDelete(stateKey(NODE.node));
+    await writes.reconcile(signal);
+    await offer(["gpu"]);
+    await writes.passTtl(signal);
+    expect(reports).toEqual(expect.arrayContaining(["kv written", "check written"]));
+    expect(registered).toEqual([]);
+    await passUntil(23);
+    await offer(["gpu"]);
+    await passUntil(60);
+    expect(registered).toEqual(["21 s gpu"]);
+  });
+
+  type Node = Awaited<ReturnType<typeof registeredNode>>;
+  test.each<[string, (node: Node) => Promise<unknown>]>([
+    ["a change of key", ({ writes }) => writes.rekey(() => {})],
+    [
+      "the agent has lost the service",
+      ({ consul, writes }) => consul.deregisterService(SERVICE_NAME).then(() => writes.passTtl(signal)),
+    ],
+  ])("does not wait for the window after %s", async (_, change) => {
+    const node = await registeredNode();
+    await node.offer(["gpu"]);
+    await change(node);
+    await node.passUntil(18);
+    await node.offer(["gpu"]);
+    expect(node.registered).toEqual(["18 s gpu"]);
+  });
+
+  test.each<[string, (node: Node, running: AbortController) => unknown]>([
+    ["the sidecar stops", (_, running) => running.abort()],
+    ["the key changes", ({ writes }) => writes.rekey(() => {})],
+    ["another process takes over the key", ({ self }) => self.problems.set("other-process", "")],
+  ])("drops a waiting write if %s", async (_, change) => {
+    const node = await registeredNode();
+    const running = new AbortController();
+    await node.offer(["gpu"], running.signal);
+    await change(node, running);
+    await node.passUntil(60);
+    expect(node.registered).toEqual([]);
+  });
+
+  test("repeats a failed write in a later window", async () => {
+    const { consul, offer, passUntil, registered } = await registeredNode();
+    const passTtl = consul.passTtl.bind(consul);
+    consul.passTtl = () => Promise.reject(new ConsulError("timeout", "agent.check.pass", "no response"));
+    await offer(["gpu"]);
+    await passUntil(28);
+    consul.passTtl = passTtl;
+    await offer(["gpu"]);
+    await passUntil(60);
+    expect(registered).toEqual(["21 s gpu", "31 s gpu"]);
   });
 });

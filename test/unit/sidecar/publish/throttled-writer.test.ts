@@ -14,6 +14,7 @@ function createWriter(options: { perS?: number; burst?: number } = {}) {
     monoMs: () => monoMs,
   });
   return {
+    under,
     written,
     break: (is: boolean) => (broken = is),
     forget: () => under.forget(),
@@ -70,6 +71,15 @@ describe("ThrottledWriter", () => {
     p.break(false);
     for (let beat = 61; beat <= 80; beat++) await p.offer(6_100, beat * 1_000);
     expect(p.written).toEqual([0, 6_100]);
+  });
+
+  test("keeps a hasten() that comes during a write, but not one between the reservation and its write", async () => {
+    const { under } = createWriter({ burst: 3 });
+    await under.offer(0, 100_000, async () => under.hasten());
+    expect(under.reserve(0)).toEqual({ reason: "hastened" });
+    under.hasten();
+    await under.write(1, 100_000, async () => {});
+    expect(under.reserve(1)).toEqual({ outcome: "not-due" });
   });
 
   test("writes at the next offer after forget()", async () => {

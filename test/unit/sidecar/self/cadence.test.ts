@@ -42,6 +42,14 @@ describe("computeCadence", () => {
     expect(computeCadence(1_000, SEALED).eventMs).toBeNull();
   });
 
+  test("raises a short publish interval only in a cluster that waits for the catalog window", () => {
+    const limits = { ...DEFAULT_LIMITS, publishIntervalMinMs: 1_000, validityMinMs: 3_000 };
+    expect([5, 6].map((sidecars) => computeCadence(sidecars, SEALED, limits))).toMatchObject([
+      { hasCatalogWindow: false, publishIntervalMs: 1_000, validityMs: 3_000 },
+      { hasCatalogWindow: true, publishIntervalMs: 20_000, validityMs: 60_000 },
+    ]);
+  });
+
   test("gives 10,000 nodes a write every 1,250 s, valid for three intervals", () => {
     expect(computeCadence(10_000, SEALED)).toMatchObject({ publishIntervalMs: 1_250_000, validityMs: 3_750_000 });
   });
