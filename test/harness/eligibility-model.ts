@@ -102,9 +102,7 @@ export class EligibilityModel {
   areWritesBehind = false;
   readonly pause = { isPaused: false, allowsMoves: async (): Promise<boolean> => !this.pause.isPaused };
   mayReadServices = true;
-  readonly marks = new ModelMarks((serviceId) =>
-    this.#allocations().some((one) => servicesOf(one).some(({ id }) => id === serviceId)),
-  );
+  readonly marks = new ModelMarks(() => this.#allocations().flatMap(servicesOf));
   /** The stuck jobs, or the error with which their check fails. */
   stuckJobs: StuckJob[] | NomadError = [];
   readonly guard = guardOf(this, this.time);
@@ -207,6 +205,8 @@ export class EligibilityModel {
       this.answers.consul ? call() : Promise.reject(new ConsulError("no-leader", "kv", "No cluster leader"));
     const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
     const stopping = new AbortController();
+    const marker = more.marker ?? this.#marker();
+    marker.takeOver();
     const ended = new RoundLoop({
       metrics: this.#metrics,
       mode,
@@ -218,7 +218,7 @@ export class EligibilityModel {
       nomad: this.nomad(),
       health: this.health(),
       dependents: this.dependents(),
-      marker: this.#marker(),
+      marker,
       pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
@@ -284,7 +284,13 @@ export class EligibilityModel {
 
   #marker(): Marker {
     const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
-    return new Marker({ consul: this.marks, pause: this.pause, clock: this.time, logger: { info: log, warn: log } });
+    return new Marker({
+      consul: this.marks,
+      nomad: this.nomad(),
+      pause: this.pause,
+      clock: this.time,
+      logger: { info: log, warn: log },
+    });
   }
 
   dependents(): DependentJobs {
@@ -348,6 +354,8 @@ export class EligibilityModel {
     const jobOf = (id: string) => this.jobs.get(id) as ModelJob;
     return {
       clients: () => read("list clients", () => [...this.clients.values()].map((client) => ({ ...client }))),
+      drainingClients: () =>
+        read("list clients", () => [...this.clients.values()].flatMap(({ id, isDraining }) => (isDraining ? id : []))),
       clientsWithMeta: (key, value) =>
         read("list clients", () =>
           [...this.clients.values()]

@@ -14,7 +14,7 @@ import type {
   ServerCoordinates,
   ServiceInstance,
 } from "./api.js";
-import { isMark } from "./marks.js";
+import { isMark, NODE_MAINTENANCE_CHECK_ID } from "./marks.js";
 import { type CallSpec, MAX_LIST_RESPONSE_BYTES, type Transport } from "./transport.js";
 import type { Field } from "../../base/fields.js";
 
@@ -165,7 +165,7 @@ const checkStatus = json.checked<CheckStatus>("a check's status", (status) => CH
 const check = json.mapped(
   json.object({ id: json.at("CheckID", json.text), status: json.at("Status", checkStatus) }),
   ({ id, status }): { id: string; status: CheckStatus } => {
-    const isMaintenance = id === "_node_maintenance" || id.startsWith("_service_maintenance:");
+    const isMaintenance = id === NODE_MAINTENANCE_CHECK_ID || id.startsWith("_service_maintenance:");
     return { id, status: isMaintenance ? "maintenance" : status };
   },
 );

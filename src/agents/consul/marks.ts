@@ -14,6 +14,7 @@ export const NEVER_MARKED_SERVICES: readonly string[] = ["consul", "nomad", "nom
 
 /** Fabio ignores a failing check with any other ID. `consul maint` uses the same one, so only the notes tell them apart. */
 const CHECK_ID_PREFIX = "_service_maintenance:";
+export const NODE_MAINTENANCE_CHECK_ID = "_node_maintenance";
 /** Every release recognizes a mark by this exact text. */
 const NOTES = "IBRL is about to move this allocation.";
 /** No ACL rule names this service, so only a rule for all services lets a token write it. */

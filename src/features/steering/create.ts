@@ -77,7 +77,8 @@ export function createSteering(core: Core, placement: Placement, availability: R
     onSkipped: ({ namespace, jobId }, { message }) =>
       logger.warn({ namespace, job: jobId, reason: message }, "cannot read a job, so moves ignore its templates"),
   });
-  const marker = new Marker({ consul, pause, clock, logger });
+  const marker = new Marker({ consul, nomad: nomad.steering, pause, clock, logger });
+  election.onChange(() => (election.isLeading ? marker.takeOver() : marker.resign()));
   lock.addReport(() => ({ mayMark: marker.mayMark }));
   const selection = () => ({ ...settings.selection, targetServices: ranks.targetServices() });
   lock.addReport(() => ({ selection: selection() }));

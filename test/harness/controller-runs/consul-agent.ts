@@ -109,9 +109,22 @@ function respond(world: World, { path, body }: HttpCall): unknown {
   if (path === `/v1/health/node/${name}`) return nodeChecksJson(world, name);
   if (path !== `/v1/health/service/${name}`) throw new Error(`The model of Consul lacks ${path}`);
   const Service = { ID: "db", Service: "db", Address: "", Port: 5_432, Tags: [], Meta: {} };
-  return name === "db" && world.hasDatabase
+  if (name !== "db") return instancesJson(world, name);
+  return world.hasDatabase
     ? [{ Node: nodeJson(world, `node-${world.database + 1}`), Service, Checks: [SERF_CHECK] }]
     : [];
+}
+
+function instancesJson(world: World, service: string) {
+  return world.consul.agents.flatMap(({ name: node }) =>
+    servicesOn(world, node)
+      .filter(({ name }) => name === service)
+      .map(({ id }) => ({
+        Node: nodeJson(world, node),
+        Service: { ID: id, Service: service, Address: "", Port: 0, Tags: [], Meta: {} },
+        Checks: nodeChecksJson(world, node).filter(({ ServiceID }) => ServiceID === "" || ServiceID === id),
+      })),
+  );
 }
 
 function nodeJson({ scenario, consul }: World, name: string) {

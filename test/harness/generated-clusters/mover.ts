@@ -53,7 +53,7 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   });
   const dependents = new DependentJobs({ nomad, clock });
   const pause = { isPaused: false, allowsMoves: async () => true };
-  const marker = new Marker({ consul: new ModelMarks(), pause, clock, logger });
+  const marker = new Marker({ consul: new ModelMarks(), nomad, pause, clock, logger });
   const stopping = new AbortController();
   const ended = new RoundLoop({
     metrics: { setStays: () => {}, setMoves: () => {} },

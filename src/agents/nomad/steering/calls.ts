@@ -16,7 +16,7 @@ import {
 } from "../call.js";
 import { decodePlan, taskGroups } from "../decode.js";
 import { decodeGroupAllocation } from "./allocations.js";
-import { decodeClient, decodeClientList, namedClients } from "./clients.js";
+import { decodeClient, decodeClientList, decodeDrainingIds, namedClients } from "./clients.js";
 import { decodeCheckResults, decodeDeployingGroups } from "./health.js";
 import { type JobName, toJobName } from "../job-name.js";
 import { decodeMovableJob, decodeRunningJobs, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
@@ -84,6 +84,9 @@ export function steeringCalls(send: SendNomadCall) {
   };
   return {
     clients: (options?: NomadCallOptions) => send(NODE_LIST, decodeClientList, options),
+    /** Returns their IDs. A drain makes its client ineligible, so the filter keeps the response small. */
+    drainingClients: (options?: NomadCallOptions) =>
+      send({ ...NODE_LIST, query: { filter: 'SchedulingEligibility == "ineligible"' } }, decodeDrainingIds, options),
     /** Lists the clients whose metadata has this value, or any. Nomad's list omits the metadata, but can be filtered by it. */
     clientsWithMeta: (key: string, wanted: string | undefined, options?: NomadCallOptions) => {
       const hasKey = `${JSON.stringify(key)} in Meta`;

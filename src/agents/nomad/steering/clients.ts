@@ -52,6 +52,11 @@ export const isDraining = json.mapped(
   (node) => node["Drain"] === true || Boolean(node["DrainStrategy"]),
 );
 
+export function decodeDrainingIds(value: unknown): string[] {
+  const nodes = json.array(json.object({ id: listedClientFields.id, isDraining: json.at("", isDraining) })).read(value);
+  return nodes.flatMap((node) => (node.isDraining ? node.id : []));
+}
+
 export const drainFields = {
   isDraining: json.at("", isDraining),
   /** The start time of the client's last drain, which serves as that drain's ID. It is empty if there was none. */

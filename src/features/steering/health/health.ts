@@ -50,6 +50,8 @@ export interface Rotation {
   /** The IDs of the services that have no maintenance check, be it IBRL's mark or that of an operator. */
   unmarkedIds: readonly string[];
   hasMark: boolean;
+  /** True if an operator has put one of the services, or their node, into maintenance. */
+  isInMaintenance: boolean;
 }
 
 export interface Health {

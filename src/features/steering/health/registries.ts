@@ -1,6 +1,6 @@
 /** Judges an allocation by what Consul or Nomad reports about the services that its job declares. It does no I/O. */
 import type { NodeCheck, NodeService } from "../../../agents/consul/api.js";
-import { maintenanceCheckId } from "../../../agents/consul/marks.js";
+import { maintenanceCheckId, NODE_MAINTENANCE_CHECK_ID } from "../../../agents/consul/marks.js";
 import type { DeclaredCheck, DeclaredService, decodeCheckResults } from "../../../agents/nomad/steering/health.js";
 import { type HealthProblem, type Instance, LEVEL, type Rotation } from "./health.js";
 
@@ -61,11 +61,14 @@ export function consulHealth(
 
 function rotationOf(prefix: string, { name, services, checks }: ConsulNode): Rotation {
   const own = checks.filter(({ serviceId }) => serviceId.startsWith(prefix));
-  const isInMaintenance = (serviceId: string) => own.some(({ id }) => id === maintenanceCheckId(serviceId));
+  const isOut = (serviceId: string) => own.some(({ id }) => id === maintenanceCheckId(serviceId));
   return {
     node: name,
-    unmarkedIds: services.map(({ id }) => id).filter((id) => id.startsWith(prefix) && !isInMaintenance(id)),
+    unmarkedIds: services.map(({ id }) => id).filter((id) => id.startsWith(prefix) && !isOut(id)),
     hasMark: own.some(({ isMark }) => isMark),
+    isInMaintenance:
+      own.some(({ id, serviceId, isMark }) => !isMark && id === maintenanceCheckId(serviceId)) ||
+      checks.some(({ id }) => id === NODE_MAINTENANCE_CHECK_ID),
   };
 }
 

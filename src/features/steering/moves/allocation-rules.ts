@@ -72,7 +72,9 @@ function harmToCallers(
   counted: readonly GroupAllocation[],
   healthOf: HealthOf,
 ): StayReason | undefined {
-  const own = healthOf(allocation).instances;
+  const { instances: own, rotation } = healthOf(allocation);
+  // The operator may be examining the instance, and its replacement would go straight into rotation.
+  if (!isOnFaultyNode && rotation?.isInMaintenance === true) return { code: "in-maintenance" };
   const siblings = counted.map((one) => ({
     allocationId: one.id,
     node: one.clientName,

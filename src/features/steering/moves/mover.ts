@@ -15,7 +15,7 @@ import { allocationText, type MoveSearch, type MoveStep, withReports } from "./m
 import { type MoveJudge, MoveTracker } from "./move-tracker.js";
 import { failedCall, type Stay } from "./stay.js";
 import { stayText } from "./stay-reason.js";
-import { MAX_READING_AGE_MS } from "./stop-guard.js";
+import { MAX_READING_AGE_MS, type SafeStop } from "./stop-guard.js";
 
 export interface MoverDeps extends EvacuatorDeps {
   planner?: (MoveSearch & MoveJudge) | undefined;
@@ -64,7 +64,7 @@ export class Mover {
     // The next job's move waits for this one, so the next round starts early.
     if (round.ledger.move?.kind === "rank" || marked.length !== (round.ledger.marked?.length ?? 0)) round.confirmSoon();
     if (toMark !== undefined) await marker.begin(toMark, round);
-    if (move !== undefined && stop !== undefined) await this.#stop(move, stop.readAtMs, round);
+    if (move !== undefined && stop !== undefined) await this.#stop(move, stop, round);
     return true;
   }
 
@@ -128,7 +128,7 @@ export class Mover {
   }
 
   /** If the stop is skipped or fails, the move stays in the ledger until it times out, as after a lost call to Nomad. Its mark goes at once. */
-  async #stop(move: AllocationMove, readAtMs: number, round: Round): Promise<void> {
+  async #stop(move: AllocationMove, { readAtMs, mark }: SafeStop, round: Round): Promise<void> {
     const { nomad, planner, marker, pause, clock, logger } = this.deps;
     if (!(await pause.allowsMoves(round.signal))) return;
     const ageMs = clock.monoMs() - readAtMs;
@@ -137,6 +137,7 @@ export class Mover {
       planner?.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
       return;
     }
+    if (mark !== undefined && !marker.beginStop(move)) return;
     try {
       await nomad.stopAllocation(move.namespace, move.allocationId, { signal: round.signal });
       marker.noteStopped(move);

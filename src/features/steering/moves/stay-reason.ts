@@ -63,6 +63,8 @@ const REASONS = {
     "is-primary": ({ service, tag }: { service: string; tag: string }) =>
       `The allocation is a primary, because its service "${service}" has the tag "${tag}", unlike that of another allocation. ` +
       "To let it move, switch the primary over to an allocation on a better node.",
+    "in-maintenance": () =>
+      "An operator has put the allocation's service or node into maintenance in Consul. The move waits until `consul maint -disable` ends that.",
     "none-serving": ({ service }: { service: string }) =>
       `No allocation on a good node serves "${service}", so the move waits until one does.`,
     "too-few-serving": (sibling: Shortfall) =>
@@ -144,7 +146,7 @@ const REASONS = {
     "other-moves-first": () => "Rebalancing waits for the moves off faulty nodes and toward better ranks.",
     draining: ({ node, untilMs }: { node: string; untilMs?: number }, nowMs) =>
       untilMs === undefined
-        ? `Rebalancing waits until the drain of ${node} has ended.`
+        ? `The move waits until the drain of ${node} has ended.`
         : `Rebalancing waits until ${formatUtcTime(untilMs, nowMs)} UTC, because ${node} has just been drained.`,
     "faulty-node": ({ node, runsGroup }: { node: string; runsGroup: boolean }) =>
       runsGroup

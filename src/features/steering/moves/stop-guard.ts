@@ -32,7 +32,10 @@ export interface MarkPlan extends Rotation {
   /** True if the stop is allowed only because of the mark. */
   isNeeded: boolean;
   readAtMs: number;
-  /** Reads the group again, and judges the same stop. Rejects with NomadError. */
+  /** The group's live allocations, and the names of their services. */
+  members: readonly GroupAllocation[];
+  services: readonly string[];
+  /** Reads the group again, and judges the same stop without a look at other jobs. Rejects with NomadError. */
   judgeAgain: (signal: AbortSignal) => Promise<Verdict<SafeStop>>;
 }
 
@@ -63,10 +66,13 @@ export class StopGuard {
 
   /** Rejects with NomadError. */
   async judge(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<SafeStop>> {
-    const { group } = stop.allocation;
     // This comes first, because it can take seconds, which would outdate a reading of health.
     const restart = await this.reasonInRestarts(stop, signal);
-    if (restart !== undefined) return { stay: restart };
+    return restart === undefined ? this.#judgeInGroup(stop, signal) : { stay: restart };
+  }
+
+  async #judgeInGroup(stop: ProposedStop, signal: AbortSignal): Promise<Verdict<SafeStop>> {
+    const { group } = stop.allocation;
     const reading = this.#byGroup.get(group) ?? (await this.#read(group, signal));
     this.#byGroup.set(group, reading);
     const stay = reading.update ?? reasonToStay(stop, this.job, reading.live, reading.healthOf);
@@ -104,7 +110,7 @@ export class StopGuard {
     return stalledUpdate({ job, allocations, deploying }, group) ?? wait;
   }
 
-  #planMark(stop: ProposedStop, { healthOf, readAtMs }: GroupReading): Verdict<Pick<SafeStop, "mark">> {
+  #planMark(stop: ProposedStop, { live: members, healthOf, readAtMs }: GroupReading): Verdict<Pick<SafeStop, "mark">> {
     const { allocation, isOnFaultyNode, mayMark } = stop;
     const group = this.job.groups.get(allocation.group);
     const waitMs = group && mayMark ? waitAfterMarkMs(group) : 0;
@@ -114,8 +120,9 @@ export class StopGuard {
     const { rotation } = healthOf(allocation);
     if (rotation === undefined)
       return isNeeded ? { stay: { code: "mark-failed", error: "Its services cannot be read." } } : {};
-    const judgeAgain = (signal: AbortSignal) => new StopGuard(this.deps, this.job).judge(stop, signal);
-    return { mark: { waitMs, isOnFaultyNode, isNeeded, readAtMs, judgeAgain, ...rotation } };
+    const judgeAgain = (signal: AbortSignal) => new StopGuard(this.deps, this.job).#judgeInGroup(stop, signal);
+    const services = [...new Set(members.flatMap((one) => healthOf(one).instances ?? []).map((one) => one.service))];
+    return { mark: { waitMs, isOnFaultyNode, isNeeded, readAtMs, members, services, judgeAgain, ...rotation } };
   }
 
   /** The allocations are listed again, because the plans since the last list can take seconds. */

@@ -9,6 +9,7 @@ const WEB = { Name: "web", Checks: [{ Name: "http" }] };
 const WORST_NODE = 4;
 /** The job "api" runs its third allocation on the worst node. */
 const LEAVING = { id: "api-2", serviceId: "_nomad-task-api-2-group-web" };
+const SIBLING_SERVICE_ID = "_nomad-task-api-0-group-web";
 
 interface Shape {
   group?: object;
@@ -117,7 +118,7 @@ describe("Marker", () => {
 
   test("does not mark an allocation while a sibling has a mark that cannot be removed", async () => {
     const { model } = cluster({ onNodes: [1, WORST_NODE] });
-    await model.marks.addMarks("node-1", ["_nomad-task-api-0-group-web"]);
+    await model.marks.addMarks("node-1", [SIBLING_SERVICE_ID]);
     model.marks.failures.set("remove", "timeout");
     model.startFollowingLeader();
     await model.passSeconds(600);
@@ -127,18 +128,143 @@ describe("Marker", () => {
   test.each<{ title: string; happen: (marked: Awaited<ReturnType<typeof markedCluster>>) => unknown }>([
     { title: "a sibling fails", happen: ({ job }) => (job.allocations[0]!.checks = { http: "critical" }) },
     { title: "a deployment begins", happen: ({ job }) => (job.deployment = "running") },
+    { title: "a sibling's client is drained", happen: ({ model }) => (model.client(1).isDraining = true) },
+    { title: "a sibling is stopped", happen: ({ job }) => (job.allocations[0]!.isLive = false) },
+    {
+      title: "a sibling is put into maintenance",
+      happen: ({ model }) => model.marks.beginMaintenance("node-1", SIBLING_SERVICE_ID),
+    },
     { title: "an operator pauses the moves", happen: ({ model }) => (model.pause.isPaused = true) },
     { title: "Nomad goes down", happen: ({ model }) => (model.answers.nomad = false) },
     { title: "the leader shuts down", happen: ({ shutDown }) => shutDown() },
     { title: "another leader takes over", happen: ({ model }) => void model.startFollowingLeader() },
-  ])("removes the mark within a round, and stops nothing, if $title", async ({ happen }) => {
+  ])("removes the mark within a second, and stops nothing, if $title", async ({ happen }) => {
     const marked = await markedCluster();
     const { model } = marked;
     await model.passSeconds(7);
     await happen(marked);
-    expect(await untilUnmarked(model)).toBeLessThanOrEqual(5);
+    expect(await untilUnmarked(model)).toBeLessThanOrEqual(1);
     await model.passSeconds(120);
-    expect([model.calls, model.marks.present]).toEqual([[], []]);
+    expect([model.calls, model.marks.added.length]).toEqual([[], 1]);
+  });
+
+  test("removes the mark within a second while a round reads 2,000 other jobs", async () => {
+    const { model, job } = cluster({ onNodes: [1, WORST_NODE] });
+    const group = { Affinities: rankAffinities("near") };
+    for (let n = 0; n < 2_000; n++)
+      model.addJobOnNodes(`other-${n}`, [], { hasMeta: false, followsRanks: true, group });
+    const nomad = model.nomad();
+    let otherReads = 0;
+    const allocations: typeof nomad.allocations = async (name) => {
+      otherReads += Number(name.jobId !== "api");
+      await model.time.sleep(20);
+      return nomad.allocations(name);
+    };
+    model.nomad = () => ({ ...nomad, allocations });
+    model.startFollowingLeader("off", 20_000);
+    const drained = model.client(1);
+    for (const change of [
+      (isOn: boolean) => (job.allocations[0]!.checks = { http: isOn ? "critical" : "passing" }),
+      (isOn: boolean) => (job.deployment = isOn ? "running" : "successful"),
+      (isOn: boolean) => (drained.isDraining = isOn),
+    ]) {
+      await untilMarked(model);
+      const readsAtMark = otherReads;
+      await secondsUntil(model, () => otherReads > readsAtMark + 100);
+      expect(model.marks.present).toHaveLength(1);
+      change(true);
+      const readsAtChange = otherReads;
+      expect(await untilUnmarked(model)).toBe(1);
+      // The round has been busy for the whole second.
+      expect(otherReads - readsAtChange).toBeGreaterThanOrEqual(49);
+      change(false);
+    }
+    expect(model.calls).toEqual([]);
+  });
+
+  test("removes the mark if Nomad does not respond for five seconds", async () => {
+    const { model } = cluster();
+    const nomad = model.nomad();
+    const deployingGroups: typeof nomad.deployingGroups = async (name) => {
+      if (model.marks.present.length > 0) await model.time.sleep(60_000);
+      return nomad.deployingGroups(name);
+    };
+    model.nomad = () => ({ ...nomad, deployingGroups });
+    model.startFollowingLeader();
+    await untilMarked(model);
+    expect(await untilUnmarked(model)).toBeLessThanOrEqual(6);
+  });
+
+  test("calls off a stop that is already in the ledger if a sibling fails", async () => {
+    const { model, job } = await markedCluster();
+    model.pause.allowsMoves = async () => {
+      job.allocations[0]!.checks = { http: "critical" };
+      await model.time.sleep(2_000);
+      return true;
+    };
+    await untilUnmarked(model);
+    expect((await model.ledger()).marked).toBeUndefined();
+    await model.passSeconds(120);
+    expect(model.calls).toEqual([]);
+  });
+
+  test("keeps the mark while Nomad is slow to confirm the stop", async () => {
+    const { model, job } = cluster();
+    const nomad = model.nomad();
+    const stopAllocation = async () => {
+      job.allocations[2]!.fields = { DesiredStatus: "stop" };
+      await model.time.sleep(3_000);
+      model.calls.push("stop");
+    };
+    model.nomad = () => ({ ...nomad, stopAllocation });
+    model.startFollowingLeader();
+    await untilStopped(model);
+    await model.passSeconds(10);
+    expect(model.marks.present).toHaveLength(1);
+  });
+
+  test("does not mark during the drain of a sibling's client", async () => {
+    const { model } = cluster();
+    model.client(2).isDraining = true;
+    model.startFollowingLeader();
+    await model.passSeconds(600);
+    expect([await model.stayCodes(), model.marks.added]).toEqual([["draining"], []]);
+  });
+
+  test.each([
+    { title: "before the mark", isMarked: false },
+    { title: "during the mark", isMarked: true },
+  ])("stops no instance that an operator puts into maintenance $title, until that ends", async ({ isMarked }) => {
+    const { model } = cluster();
+    model.startFollowingLeader();
+    if (isMarked) await untilMarked(model);
+    model.marks.beginMaintenance("node-4", LEAVING.serviceId);
+    await model.passSeconds(900);
+    expect([await model.stayCodes(), model.calls]).toEqual([["in-maintenance"], []]);
+    model.marks.endMaintenance();
+    await untilStopped(model);
+  });
+
+  test("lets an instance in maintenance leave a faulty node", async () => {
+    const model = evacuation();
+    model.marks.beginMaintenance("node-4", LEAVING.serviceId);
+    await untilStopped(model);
+    expect(model.marks.added).toEqual([]);
+  });
+
+  test("removes the last leader's mark even if the ledger cannot be read", async () => {
+    const { model } = await markedCluster();
+    await model.kv.kvPut(ledgerKey("dc1"), "not JSON");
+    model.startFollowingLeader();
+    expect(await untilUnmarked(model)).toBeLessThanOrEqual(1);
+  });
+
+  test("warns if the token may not remove the last leader's mark", async () => {
+    const { model } = await markedCluster();
+    model.marks.isAllowed = false;
+    model.startFollowingLeader();
+    await model.passSeconds(1);
+    expect(model.log.at(-1)).toContain("its mark could not be removed");
   });
 
   test("removes a mark whose record a leader of release 0.14 has dropped", async () => {

@@ -317,7 +317,7 @@ describe("rebalancing waits", () => {
     for (let drains = 0; drains < 3; drains++) {
       Object.assign(model.client(5), { isDraining: true, isEligible: false });
       await nodesAfterMinutes(drains === 0 ? 7 : 1);
-      expect(await reason()).toBe("Rebalancing waits until the drain of node-5 has ended.");
+      expect(await reason()).toBe("The move waits until the drain of node-5 has ended.");
       model.setNode(5, "unresponsive");
       Object.assign(model.client(5), { isDraining: false, isEligible: true });
       await nodesAfterMinutes(0.5);
