@@ -16,6 +16,17 @@ const clientList = json.array(
 );
 
 export function nodeCalls({ send, fixedCall, reportingSkips }: NomadSender) {
+  /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
+  const setNodeMeta = async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
+    const call = {
+      operation: "nodeMetadata",
+      needs: "node:write",
+      method: "POST",
+      path: "/v1/client/metadata",
+      body: { NodeID: nodeId, Meta: meta },
+    } as const;
+    await send(call, json.property("Meta", json.anyObject).read, options);
+  };
   return {
     self: fixedCall({ operation: "self", needs: "agent:read", path: "/v1/agent/self", stale: true }, decodeSelf),
     /** Reads a Nomad node. With `stale`, any server can respond, even without a leader, so the data might be old. */
@@ -42,16 +53,11 @@ export function nodeCalls({ send, fixedCall, reportingSkips }: NomadSender) {
       const client = json.object({ id: listedClientFields.id, modifyIndex: json.at("ModifyIndex", json.count) });
       return send({ ...NODE_LIST, query: { filter } }, json.arrayOrEmpty(client).read, options);
     },
-    /** Sets dynamic metadata of a Nomad client. Null removes a key, and keys that are not listed stay unchanged. */
-    setNodeMeta: async (nodeId: string, meta: NodeMeta, options?: NomadCallOptions): Promise<void> => {
-      const call = {
-        operation: "nodeMetadata",
-        needs: "node:write",
-        method: "POST",
-        path: "/v1/client/metadata",
-        body: { NodeID: nodeId, Meta: meta },
-      } as const;
-      await send(call, json.property("Meta", json.anyObject).read, options);
-    },
+    setNodeMeta,
+    /**
+     * Makes a client register with the servers again, 5 to 10 s later. Only a registration updates the state of its dynamic
+     * host volumes. Removing a key that the client does not have causes one, and leaves no trace.
+     */
+    registerAgain: (nodeId: string, options?: NomadCallOptions) => setNodeMeta(nodeId, { ibrl_unused: null }, options),
   };
 }

@@ -41,6 +41,8 @@ export class Supply {
   hasUploaded = false;
   /** The volumes that this run has created, as the client's ID and the name. */
   readonly #created = new Set<string>();
+  /** The clients that this run has asked to register again. */
+  readonly #registered = new Set<string>();
   readonly #withVolumes = new Set<string>();
   readonly #withProgram = new Set<string>();
 
@@ -125,11 +127,21 @@ export class Supply {
       return reportedId !== undefined && error?.message.includes("already exists") ? "forgotten" : "pending";
     }
     if (reportedId !== undefined && reportedId !== listed.id) return "forgotten";
-    if (listed.state === "unavailable") {
+    if (listed.state === "unavailable" && volumeIds.has(name)) await this.#registerAgain(id, name);
+    else if (listed.state === "unavailable") {
       const advice = `If the volume no longer exists on the client, run \`nomad volume delete -type host ${listed.id}\``;
       this.problems.set(id, `the client does not report the volume ${name}. ${advice}`);
     }
     return listed.state === "ready" ? "ready" : "pending";
+  }
+
+  /** After missed heartbeats, Nomad can leave a volume unavailable although its client reports it. */
+  async #registerAgain(clientId: string, volume: string): Promise<void> {
+    if (this.#registered.has(clientId)) return;
+    if (await this.held.isHeld(clientId)) return void this.obstacles.set(clientId, HELD_OBSTACLE);
+    if ((await this.#attempt(clientId, () => this.nomad.registerAgain(clientId))) !== undefined) return;
+    this.#registered.add(clientId);
+    this.problems.set(clientId, `Nomad still lists ${volume} as unavailable, although the client reports it`);
   }
 
   /**

@@ -28,6 +28,8 @@ interface Host {
   listedVolumeId?: string | null;
   /** The client still reports volumes that were deleted a moment ago. */
   hasDeletedVolumes?: boolean;
+  /** The servers list the volumes as unavailable until the client registers again. */
+  hasMissedHeartbeats?: boolean;
   hasCgroupV1?: boolean;
   rank?: number;
   meta?: [string, string][];
@@ -62,10 +64,12 @@ async function rollOut(
   const entered = new Set<string>();
   const variables = new Map<string, ReadonlyMap<string, string>>();
   const stops: string[] = [];
+  const registrations: string[] = [];
   const withController = names.filter((name) => hostOf(name).lateStarts !== undefined);
   const isLate = (name: string) => stops.filter((stopped) => stopped === name).length < hostOf(name).lateStarts!;
   const nomad = {
     steering: { stopAllocation: async (_: string, id: string) => stops.push(nameIn(id)) },
+    registerAgain: async (id: string) => registrations.push(nameIn(id)),
     ...variableCalls(variables),
     volumes: {
       evaluateJob: async () => {},
@@ -73,7 +77,8 @@ async function rollOut(
         names.flatMap((name) => {
           const { listedVolumeId = "own" } = hostOf(name);
           const id = created.has(`${volume} id-of-${name}`) ? "new" : listedVolumeId;
-          return id === null ? [] : { id, clientId: `id-of-${name}`, state: "ready" };
+          const state = hostOf(name).hasMissedHeartbeats && !registrations.includes(name) ? "unavailable" : "ready";
+          return id === null ? [] : { id, clientId: `id-of-${name}`, state };
         }),
       create: async (volume: string, id: string) => {
         if (!hostOf(id).hasDeletedVolumes)
@@ -175,6 +180,7 @@ async function rollOut(
   return {
     reported,
     stops,
+    registrations,
     created: [...created],
     held: held.holds().flatMap(({ clients }) => clients.map(({ name }) => name)),
     reverts: isFailedUpdate(plan, result),
@@ -330,6 +336,13 @@ describe("Rollout: held clients", () => {
     const { problems, held, elapsedMs } = await rollOut({ a: {}, b: { rank: 5, isHeld: true }, c: { isHeld: true } });
     expect([problems, held]).toEqual(["", ["b"]]);
     expect(elapsedMs).toBeLessThan(TIMEOUT_MS);
+  });
+
+  test("lets a client with unavailable volumes register again, once, unless it is held", async () => {
+    const returned = { hasMissedHeartbeats: true };
+    const { problems, registrations } = await rollOut({ a: {}, b: returned, c: { ...returned, isHeld: true } });
+    expect(registrations).toEqual(["b"]);
+    expect(problems).toMatch(/^c: .* while a job with a failed or rejected update holds it\.$/);
   });
 
   test("creates no volume on a client that has become held since the plan", async () => {
