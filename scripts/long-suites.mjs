@@ -418,6 +418,15 @@ export const LONG_SUITES = [
     tests: long("own-failures"),
   },
   {
+    name: "missed-heartbeats",
+    purpose:
+      "Freezes Nomad clients until one returns with unavailable volumes. The status line and a message must name it, " +
+      "and first `hypercore install` and then the controllers must bring its sidecar back.",
+    needs: ["root", "micromamba"],
+    minutes: 12,
+    tests: long("missed-heartbeats"),
+  },
+  {
     name: "recovery",
     purpose:
       "Restores Consul and Nomad, and replaces the tokens, the Connect CA and the operator key after `hypercore " +

@@ -1,14 +1,14 @@
 /** Removes jobs and services from the routes that stay open with --private-reads, and words the refusal of the others. */
 import { isObject } from "../../base/json/read-json.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import type { NoticeKind } from "../../beacon/records/codecs/watchdog-codec.js";
+import { type NoticeKind, NOTICES_OF_CLIENTS } from "../../beacon/records/codecs/watchdog-codec.js";
 import type { LeftOutItem } from "../../sidecar/self/left-out.js";
 import { errorResponse, type HttpResponse } from "./http-route.js";
 import { PUBLIC_FIELDS, type PublicField } from "./public-fields.js";
 
 const HIDDEN = "(hidden)";
 /** These notices name only clients and certificates. Any other kind loses its names and its reason. */
-const OPEN_NOTICES: ReadonlySet<NoticeKind> = new Set(["clients-waiting", "sidecar-missing", "certificate-expiring"]);
+const OPEN_NOTICES: ReadonlySet<NoticeKind> = new Set([...NOTICES_OF_CLIENTS, "certificate-expiring"]);
 
 /** The web UI shows this text in place of the jobs. */
 export const JOBS_HIDDEN_TEXT =

@@ -1,7 +1,7 @@
 /** Builds the feature that steers Nomad's scheduler, by the ranks and the eligibility of its clients. */
 import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
 import type { Core, Feature } from "../../feature.js";
-import type { Loops } from "../../runtime/loops.js";
+import { every, type Loops } from "../../runtime/loops.js";
 import { RoundLoop } from "./round-loop.js";
 import { MovePlanner } from "./planner/move-planner.js";
 import { HealthReader } from "./health/health-reader.js";
@@ -12,6 +12,8 @@ import { NamedPolicies } from "./ranks/policies/named-policies.js";
 import { removePolicy } from "./ranks/policies/remove-policy.js";
 import { RankKeeper } from "./ranks/rank-keeper.js";
 import type { Placement, SteeringReports } from "../placement/create.js";
+import { LostSidecars } from "../placement/install/lost-sidecars.js";
+import { StoppedSidecars } from "../placement/install/stopped-sidecars.js";
 import { lookUpInstances } from "../placement/targets/look-up.js";
 import { storedRecordsInConsul } from "../placement/stored-records.js";
 import { nomadRoute } from "./api/nomad-route.js";
@@ -25,6 +27,8 @@ import { RANKED_JOB_DOCUMENT } from "./explain/ranked-job.js";
 import { createSteeringMetrics } from "./metrics.js";
 import { noticeLoops } from "./notices/create.js";
 import { UpdateGuard } from "./update-guard.js";
+
+const LOST_SIDECARS_INTERVAL_MS = 10_000;
 
 export type Steering = Feature & SteeringReports;
 
@@ -130,7 +134,22 @@ export function createSteering(core: Core, placement: Placement, availability: R
       );
     },
   });
+  const lostSidecars = new LostSidecars({
+    stopped: new StoppedSidecars({ consul, nomad, clock }),
+    holdsOn: (clients, signal) => guard.check(clients, signal),
+    nodes,
+    nomad,
+    leads,
+    clock,
+    logger,
+  });
   const loops: Loops = {
+    "lost sidecars": every(
+      clock,
+      LOST_SIDECARS_INTERVAL_MS,
+      (signal) => lostSidecars.round(signal),
+      consulHealth.health("nomad lost sidecars"),
+    ),
     eligibility: (signal) => rounds.run(signal),
     ranks: (signal) => ranks.run(signal),
     ...noticeLoops(core, placement, { ranks, planner, rounds, guard, health, leads }),

@@ -2,10 +2,10 @@
 import { undefinedOnError } from "../../agents/agent-error.js";
 import type { Core, Feature } from "../../feature.js";
 import { onTick } from "../../runtime/loops.js";
+import { StoppedSidecars } from "../placement/install/stopped-sidecars.js";
 import { CaRotation } from "./ca-rotation.js";
 import { certificateNotice, readInstalledCertificates, readInstalledFile } from "./certificate-notice.js";
 import { ClientLookup } from "./client-lookup.js";
-import { Evictions } from "./evictions.js";
 import { IneligibleClients } from "./ineligible-clients.js";
 import { LeaderWatch } from "./leader-watch.js";
 import { createWatchdogMetrics } from "./metrics.js";
@@ -17,7 +17,7 @@ export function createWatchdog({ agents, runtime, self, settings, watch }: Core)
   const { clock, logger } = runtime;
   const metrics = createWatchdogMetrics(runtime.metrics.registry, settings);
   const leader = new LeaderWatch({ consul, clock, metrics });
-  const evictions = new Evictions({ consul, nomad, clock });
+  const stopped = new StoppedSidecars({ consul, nomad, clock });
   const newClients = new NewClients({ consul, nomad, clock, lookup: new ClientLookup(nomad) });
   const ineligibleClients = new IneligibleClients({ consul, clock, lookup: new ClientLookup(nomad) });
   const certificates = readInstalledCertificates(process.env);
@@ -26,7 +26,7 @@ export function createWatchdog({ agents, runtime, self, settings, watch }: Core)
     self,
     peerRecords: watch.peerRecords,
     leader,
-    evictions,
+    stopped,
     newClients,
     ineligibleClients,
     certificateNotice: async (signal) => {

@@ -4,13 +4,14 @@ import { groupBy } from "../../base/group-by.js";
 import {
   firstNamesOf,
   MAX_EVICTING_JOBS,
+  MAX_KINDS,
   type SignedNotice,
   type WatchdogState,
 } from "../../beacon/records/codecs/watchdog-codec.js";
 import { sanitizeText } from "../../base/fields.js";
 import type { Self } from "../../sidecar/self/self.js";
 import type { PeerRecords } from "../../sidecar/watch/peer-records.js";
-import type { Evictions } from "./evictions.js";
+import type { LostSidecar, StoppedSidecars } from "../placement/install/stopped-sidecars.js";
 import type { IneligibleClients } from "./ineligible-clients.js";
 import type { LeaderWatch } from "./leader-watch.js";
 import type { NewClients } from "./new-clients.js";
@@ -23,7 +24,7 @@ export interface WatchdogDeps {
   self: Pick<Self, "nodeRef">;
   peerRecords: Pick<PeerRecords, "nodes" | "members" | "isAlive">;
   leader: LeaderWatch;
-  evictions: Pick<Evictions, "sidecars" | "update">;
+  stopped: Pick<StoppedSidecars, "evicted" | "lost" | "update">;
   newClients: NewClients;
   ineligibleClients: IneligibleClients;
   certificateNotice: (signal: AbortSignal) => Promise<SignedNotice | undefined>;
@@ -39,16 +40,16 @@ export class Watchdog {
   }
 
   stateFields(): WatchdogState {
-    const { leader, evictions, newClients } = this.deps;
+    const { leader, stopped, newClients } = this.deps;
     const ineligibleClients = this.deps.ineligibleClients.reports;
-    const notices = leader.notices.concat(newClients.notices, this.#certificateNotice ?? []);
-    const byJob = groupBy(evictions.sidecars, ({ job }) => job)
+    const notices = leader.notices.concat(newClients.notices, lostNotice(stopped.lost), this.#certificateNotice ?? []);
+    const byJob = groupBy(stopped.evicted, ({ job }) => job)
       .map((group) => ({ job: sanitizeText(group[0].job), ...firstNamesOf(group.map(({ node }) => node).sort()) }))
       .sort((a, b) => a.job.localeCompare(b.job));
     return {
       ...leader.report,
       ...(newClients.names.length > 0 && { newClients: firstNamesOf(newClients.names) }),
-      ...(notices.length > 0 && { notices }),
+      ...(notices.length > 0 && { notices: notices.slice(0, MAX_KINDS) }),
       ...(byJob.length > 0 && { evictions: byJob.slice(0, MAX_EVICTING_JOBS) }),
       ...(ineligibleClients.length > 0 && { ineligibleClients }),
     };
@@ -64,17 +65,18 @@ export class Watchdog {
     await leader.check(nodeRef.datacenter, signal);
   }
 
-  /** Checks for evicted sidecars, and new and ineligible clients. Rejects with ConsulError, NomadError or LedgerError. */
+  /** Checks for stopped sidecars, and new and ineligible clients. Rejects with ConsulError, NomadError or LedgerError. */
   async checkClients(signal: AbortSignal): Promise<void> {
-    const { self, peerRecords, evictions, newClients, ineligibleClients } = this.deps;
+    const { self, peerRecords, stopped, newClients, ineligibleClients } = this.deps;
     const { nodeRef } = self;
     if (nodeRef === undefined) return;
     const members = this.#isWatcher(nodeRef.node) ? this.#aliveWithoutSidecar() : [];
     const names = new Set(members.map(({ name }) => name));
-    await evictions.update(nodeRef.datacenter, names, signal);
-    const notEvicted = members.filter(({ name }) => evictions.sidecars.every(({ node }) => node !== name));
+    await stopped.update(nodeRef.datacenter, names, signal);
+    const explained = new Set([...stopped.evicted, ...stopped.lost].map(({ node }) => node));
+    const unexplained = members.filter(({ name }) => !explained.has(name));
     const sidecars = [...(peerRecords.nodes?.keys() ?? [])].filter((node) => peerRecords.isAlive(node)).length;
-    await newClients.update(nodeRef.datacenter, notEvicted, sidecars, signal);
+    await newClients.update(nodeRef.datacenter, unexplained, sidecars, signal);
     await ineligibleClients.update(nodeRef.datacenter, names, signal);
   }
 
@@ -95,4 +97,10 @@ export class Watchdog {
     );
     return lower.length < WATCHERS;
   }
+}
+
+function lostNotice(lost: readonly LostSidecar[]): SignedNotice[] {
+  const [oldest] = lost;
+  if (oldest === undefined) return [];
+  return [{ kind: "sidecar-lost", sinceMs: oldest.sinceMs, reason: "", ...firstNamesOf(lost.map(({ node }) => node)) }];
 }

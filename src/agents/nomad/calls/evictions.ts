@@ -1,4 +1,4 @@
-/** Implements the reads that tell whether Nomad has evicted a system job's allocations, and for which job. */
+/** Implements the reads that tell whether Nomad has lost or evicted a system job's allocations, and for which job. */
 import * as json from "../../../base/json/json-fields.js";
 import { jobPath, jobRead } from "../call.js";
 import type { NomadSender } from "./sender.js";
@@ -7,6 +7,7 @@ const allocation = json.object({
   id: json.at("ID", json.text),
   clientId: json.at("NodeID", json.text),
   createIndex: json.at("CreateIndex", json.count),
+  isLost: json.at("ClientStatus", json.equals("lost")),
   isEvicted: json.at("DesiredStatus", json.equals("evict")),
   /** Nomad has made room for the allocation with this ID. */
   evictorId: json.at("PreemptedByAllocation", json.textOrAbsent),

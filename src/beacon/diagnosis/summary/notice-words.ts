@@ -70,6 +70,12 @@ export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Wor
           "If the sidecar's download fails, restore the file at its URL, or run `hypercore install` with another `--url`.",
     resolvedText: "No Nomad client reports a sidecar that fails to start any more.",
   }),
+  "sidecar-lost": ({ names, count, oldest, since }) => ({
+    text: `${count === 1 ? "1 Nomad client has" : `${count} Nomad clients have`} had no sidecar since missing heartbeats: ${names}.`,
+    proof: `${oldest} has been ready again ${since}, but Nomad has placed no new sidecar there, so it is not measured.`,
+    fix: "If you run controllers, they bring the sidecar back within minutes. Otherwise, or if this lasts, run `hypercore install`.",
+    resolvedText: "No Nomad client that missed its heartbeats is still waiting for a sidecar.",
+  }),
   "certificate-expiring": ({ names, count, oldest, sinceMs, reason: flags }) => ({
     text: `${count === 1 ? "1 certificate" : `${count} certificates`} that IBRL uses must be renewed: ${names}.`,
     proof: `Connections that need ${oldest} stop working at ${new Date(sinceMs).toISOString().slice(0, 16).replace("T", " ")} UTC.`,

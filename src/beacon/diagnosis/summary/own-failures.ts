@@ -2,7 +2,13 @@
  * Has the words for the failures of IBRL itself, which the status line and the notifications share. Such a failure is no
  * finding, so it counts against no node's network. Pure.
  */
-import type { Eviction, LeaderProblem, NoticeKind, SignedNotice } from "../../records/codecs/watchdog-codec.js";
+import {
+  type Eviction,
+  type LeaderProblem,
+  type NoticeKind,
+  NOTICES_OF_CLIENTS,
+  type SignedNotice,
+} from "../../records/codecs/watchdog-codec.js";
 import { listText } from "../../../base/text/figure-text.js";
 import { formatSinceUtc } from "../../../base/text/time-text.js";
 import type { DependencyOutage } from "../../trust/node-view.js";
@@ -65,7 +71,7 @@ function noticeFailure(notice: SignedNotice & { kind: NoticeKind }, nowMs: numbe
     sinceMs,
     reason,
   });
-  const nodes = kind === "clients-waiting" || kind === "sidecar-missing" ? first : [];
+  const nodes = NOTICES_OF_CLIENTS.includes(kind) ? first : [];
   return { id: kind, kind: kind === "job-stranded" ? "move-blocked" : kind, nodes, ...words };
 }
 

@@ -15,8 +15,8 @@ import {
 } from "../../../base/fields.js";
 
 const MAX_NAMES = 3;
-/** A reader ignores unknown kinds and causes, but refuses a record with more entries. NOTICE_KINDS uses them all. */
-const MAX_KINDS = 8;
+/** A reader ignores unknown kinds and causes, but refuses a record with more entries. */
+export const MAX_KINDS = 8;
 export const MAX_EVICTING_JOBS = 5;
 
 /** The first names of `count` clients, jobs or policies. */
@@ -36,9 +36,12 @@ export const NOTICE_KINDS = [
   "clients-held",
   "clients-waiting",
   "sidecar-missing",
+  "sidecar-lost",
   "certificate-expiring",
 ] as const;
 export type NoticeKind = (typeof NOTICE_KINDS)[number];
+/** The names in these notices are those of Consul nodes. */
+export const NOTICES_OF_CLIENTS: readonly NoticeKind[] = ["clients-waiting", "sidecar-missing", "sidecar-lost"];
 
 /**
  * `sinceMs` and `reason` belong to the first name. The reason can be empty. For a client, it is the ID of the sidecar's

@@ -15,7 +15,7 @@ import { manualClock } from "../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../harness/records.js";
 import { BEARER, someGuard } from "../../../harness/some-guard.js";
 
-const NOTICES_OF_NODES = ["clients-waiting", "sidecar-missing", "certificate-expiring"];
+const NOTICES_OF_NODES = ["clients-waiting", "sidecar-missing", "sidecar-lost", "certificate-expiring"];
 const secretJob = { id: "a", job: "secret-job", namespace: "secret", taskGroup: "secret", createdAtMs: NOW_MS };
 const down = {
   id: "secret",

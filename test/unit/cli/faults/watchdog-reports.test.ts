@@ -39,6 +39,7 @@ describe("the status line with a watchdog's report", () => {
     ["ranks-frozen", "The ranks of 5 policies are frozen", "hypercore policy remove"],
     ["clients-waiting", "5 new Nomad clients have no sidecar", "hypercore install"],
     ["sidecar-missing", "The sidecar does not start on 5 Nomad clients", "Nomad has not placed a sidecar"],
+    ["sidecar-lost", "5 Nomad clients have had no sidecar since missing heartbeats", "hypercore install"],
     ["certificate-expiring", "5 certificates that IBRL uses must be renewed", "hypercore install"],
   ])("shows the notice %s with its count, first names and fix, as degraded but as no fault", (kind, text, fix) => {
     const notices = [{ kind, count: 5, first: ["a", "b", "c"], sinceMs: NOW_MS, reason: "" }];

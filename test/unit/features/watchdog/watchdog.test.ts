@@ -22,6 +22,7 @@ import { NewClients, type NewClientsDeps } from "../../../../src/features/watchd
 import { ClientLookup } from "../../../../src/features/watchdog/client-lookup.js";
 import { IneligibleClients } from "../../../../src/features/watchdog/ineligible-clients.js";
 import { ledgerKey } from "../../../../src/features/placement/leader/ledger-key.js";
+import type { LostSidecar } from "../../../../src/features/placement/install/stopped-sidecars.js";
 import { encodeLedger, type LedgerEntry } from "../../../../src/features/steering/ledger.js";
 import { noticesKey } from "../../../../src/features/steering/notices/stored-notices.js";
 import type { ClientDetails } from "../../../../src/agents/nomad/admin/clients.js";
@@ -64,6 +65,7 @@ function cluster(sidecars = 3) {
     allocated: [] as string[],
     allocationReads: 0,
     evicted: [] as { node: string; job: string }[],
+    lost: [] as LostSidecar[],
     certificateNotice: undefined as SignedNotice | undefined,
   };
   const members = names.map((name) => member(name));
@@ -89,7 +91,13 @@ function cluster(sidecars = 3) {
     evictions: {
       newestAllocations: async () => {
         world.allocationReads += 1;
-        return world.allocated.map((clientId) => ({ id: "5f0c11aa-77", clientId, createIndex: 1, isEvicted: false }));
+        return world.allocated.map((clientId) => ({
+          id: "5f0c11aa-77",
+          clientId,
+          createIndex: 1,
+          isEvicted: false,
+          isLost: false,
+        }));
       },
     },
     clientDetails: async (id) => ((world.clientReads += 1), clients.find((one) => one.id === id)),
@@ -109,7 +117,7 @@ function cluster(sidecars = 3) {
       self: { nodeRef: { node, datacenter: "dc2" } },
       peerRecords: { nodes, members, isAlive: (name) => !world.dead.has(name) },
       leader: new LeaderWatch({ consul, clock, metrics }),
-      evictions: { sidecars: world.evicted, update: async () => {} },
+      stopped: { evicted: world.evicted, lost: world.lost, update: async () => {} },
       certificateNotice: async () => world.certificateNotice,
     });
   const watchdog = watchdogOn("n0");
@@ -384,6 +392,17 @@ describe("Watchdog", () => {
     addClient("full");
     world.evicted.push({ node: "full", job: "logs" });
     expect(Object.keys(await runFor(900))).toEqual(["evictions"]);
+  });
+
+  test("reports a lost sidecar at once, and only as lost", async () => {
+    const { kv, world, addClient, runFor } = cluster();
+    await storeSkippedNodes(kv, "dc2", [], SCOPE);
+    addClient("late");
+    const client = { id: "id-late", name: "late", pool: "default", datacenter: "eu-1" };
+    world.lost.push({ node: "late", client, sinceMs: 7 });
+    const report = { notices: [{ kind: "sidecar-lost", count: 1, first: ["late"], sinceMs: 7, reason: "" }] };
+    expect(await runFor(30)).toEqual(report);
+    expect(await runFor(900)).toEqual(report);
   });
 
   test("signs the notice of a certificate in a cluster without placement", async () => {
