@@ -2,10 +2,8 @@
 // The entry point of `hypercore`. It is CommonJS and avoids recent syntax, so that an old Node.js gets as far as the
 // version check. src/cli/program.ts does the rest.
 const REQUIRED = "26.0.0"; // A test compares this with `engines` in package.json.
-// Clients and the Debian package run this file with the older Node.js of src/cli/install/node-js.ts.
-const PACKED_MAJOR = 24;
 
-if (parseInt(process.versions.node, 10) < PACKED_MAJOR) {
+if (parseInt(process.versions.node, 10) < parseInt(REQUIRED, 10)) {
   fail(
     `hypercore needs Node.js ${REQUIRED} or newer and is run by ${process.version} (${process.execPath}).\n` +
       "Install a newer one from https://nodejs.org, or put it first in PATH.",

@@ -32,7 +32,7 @@ const COMMON_OPTIONS = {
   absWorkingDir: root,
   bundle: true,
   platform: "node",
-  target: "node24", // The clients' version, which src/cli/install/node-js.ts explains.
+  target: "node26",
   alias: { "jsonc-parser": "jsonc-parser/lib/esm/main.js" }, // Its main file hides its imports from a bundler.
   external: ["typescript"], // oclif loads it only to run TypeScript sources.
   // V8 keeps the source text in memory. Identifiers are not shortened, because stack traces show them.

@@ -16,6 +16,7 @@ const CHECKS = [
   { name: "tables of docs/, policy schema", command: script("tables.mjs", "--check") },
   { name: "oclif.manifest.json", command: script("manifest.mjs", "--check") },
   { name: "policy modules", command: script("wasm-policies.mjs", "--check") },
+  { name: "libatomic", command: script("libatomic.mjs", "--check") },
   { name: "links in documents", command: script("links.mjs") },
   { name: "what can be imported", command: script("library.mjs") },
   {

@@ -10,6 +10,7 @@ const script = (name) => [process.execPath, join(root, "scripts", name)];
 const GENERATORS = [
   { name: "the tables of docs/ and the policy schema", command: script("tables.mjs") },
   { name: "the example policy modules", command: script("wasm-policies.mjs") },
+  { name: "libatomic", command: script("libatomic.mjs") },
   { name: "oclif.manifest.json", command: script("manifest.mjs") },
   { name: "docs/reference/commands.md", command: script("readme-commands.mjs") },
   {

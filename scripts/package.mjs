@@ -32,8 +32,8 @@ const UNIT = `${NAME}.service`;
 const HOME = `/usr/lib/${NAME}`;
 const output = join(root, "packages");
 
-/** The module exists only after the build. */
-const nodeJsModule = () => import(join(root, "dist/cli/install/node-js.js"));
+/** These modules exist only after the build. */
+const builtModule = (path) => import(join(root, "dist", path));
 
 async function run(...command) {
   const { code, output: text } = await capture(command);
@@ -45,10 +45,13 @@ async function run(...command) {
 async function makeTree(directory, packed, architecture, work) {
   await run("tar", "-xzf", packed, "-C", work);
   renameSync(join(work, "package"), directory);
-  const { downloadNodeJs, NODE_JS } = await nodeJsModule();
+  const { downloadNodeJs, NODE_JS } = await builtModule("cli/install/node-js.js");
+  const { NODE_JS_PROGRAM, NODE_JS_STARTER, starterOf } = await builtModule("runtime/program-archive.js");
   const archive = await downloadNodeJs(architecture, work);
   await run("tar", "-xzf", archive, "-C", work, "package/bin/node", "package/LICENSE");
-  renameSync(join(work, "package/bin/node"), join(directory, "bin/node"));
+  mkdirSync(join(directory, "libexec"));
+  renameSync(join(work, "package/bin/node"), join(directory, NODE_JS_PROGRAM));
+  writeFileSync(join(directory, NODE_JS_STARTER), starterOf(directory), { mode: 0o755 });
   renameSync(join(work, "package/LICENSE"), join(directory, "LICENSE.node"));
   rmSync(join(work, "package"), { recursive: true });
   addNodeToSbom(directory, NODE_JS.version);

@@ -5,6 +5,12 @@ import { join } from "node:path";
 import { build } from "esbuild";
 import { root } from "./children.mjs";
 
+/**
+ * The oldest browsers that have the built-ins of ES2025, as docs/reference/compatibility.md promises. esbuild adapts only
+ * the syntax. The `lib` of src/page/tsconfig.json keeps newer built-ins out of the page and of every module that it imports.
+ */
+const BROWSERS = ["chrome136", "firefox136", "safari18.4"];
+
 /** Modules that the page shares with the sidecar import Node.js built-ins, but only for code that the page never calls. */
 const nodeOnly = {
   name: "node-only",
@@ -38,7 +44,7 @@ export async function buildPage(directory) {
     minify: true,
     format: "esm",
     platform: "browser",
-    target: ["chrome110", "firefox110", "safari16"],
+    target: BROWSERS,
     charset: "utf8",
     legalComments: "eof",
     plugins: [nodeOnly, pureSharedModules],

@@ -1,7 +1,6 @@
 /**
  * Forces a garbage collection every ten minutes. In an idle process V8 waits until the heap is several times the size
- * of the live objects, which adds up to 40 MB to a sidecar over some hours. Node.js 24 keeps the freed pages for reuse,
- * so there the collection limits the resident memory, but does not lower it.
+ * of the live objects, which adds up to 40 MB to a sidecar over some hours.
  *
  * The prober's thread is left to V8. A forced collection would delay its replies, which peers measure as latency.
  */

@@ -4,7 +4,9 @@ import { join } from "node:path";
 import { createTar } from "nanotar";
 
 const NAME = "hypercore-ibrl";
-const NODE_JS = "bin/node";
+export const NODE_JS_PROGRAM = "libexec/node";
+/** The script that starts Node.js, also on a host without libatomic. */
+export const NODE_JS_STARTER = "bin/node";
 const SBOM = "dist/program/sbom.cdx.json";
 const PARTS = [
   "LICENSE",
@@ -14,6 +16,7 @@ const PARTS = [
   "dist/program",
   "dist/page",
   "dist/proto",
+  "libatomic",
   "nomad",
 ];
 /** A checkout also has a link to bin/run.js, and files in dist/proto that the bundle does not read. */
@@ -35,12 +38,18 @@ export function runningNodeJs(): NodeJs {
 /** Returns an uncompressed tar archive. Its bytes depend only on the names and contents of the files. */
 export function packProgram(project: string, nodeJs: NodeJs): Uint8Array {
   const paths = PARTS.flatMap((part) => filesIn(project, part)).filter(
-    (path) => path !== NODE_JS && !CHECKOUT_FILES.test(path),
+    (path) => path !== NODE_JS_STARTER && !CHECKOUT_FILES.test(path),
   );
   const files = paths.sort().map((path) => ({ name: `${NAME}/${path}`, data: contentOf(project, path) }));
-  const program = { name: `${NAME}/${NODE_JS}`, data: nodeJs.program, attrs: { mode: "755" } };
+  const starter = { name: `${NAME}/${NODE_JS_STARTER}`, data: starterOf(project), attrs: { mode: "755" } };
+  const program = { name: `${NAME}/${NODE_JS_PROGRAM}`, data: nodeJs.program, attrs: { mode: "755" } };
   const licence = { name: `${NAME}/LICENSE.node`, data: nodeJs.licence };
-  return createTar([...files, licence, program], { attrs: { mode: "644", uid: 0, gid: 0, mtime: 0 } });
+  return createTar([...files, licence, starter, program], { attrs: { mode: "644", uid: 0, gid: 0, mtime: 0 } });
+}
+
+/** A checkout does not have the script in bin/, where it would hide the real `node` from a user with bin/ in PATH. */
+export function starterOf(project: string): Buffer {
+  return readFileSync(join(project, "libatomic/start-node.sh"));
 }
 
 /** Only an unpacked tarball's SBOM lists Node.js. With that entry, its archive would differ from the npm package's. */

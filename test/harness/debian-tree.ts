@@ -14,7 +14,7 @@ export async function whyNoDebianTree(): Promise<string | null> {
   return found === null ? "there is no program debootstrap: apt-get install debootstrap" : null;
 }
 
-/** Installs `packages` in addition to Debian's required packages and the libraries that the packed Node.js needs. */
+/** Installs `packages` in addition to Debian's required packages and the libraries that our packages depend on. */
 export async function makeDebianTree(
   root: string,
   packages: readonly string[] = [],

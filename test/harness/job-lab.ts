@@ -54,6 +54,8 @@ export interface Layout {
   lacksZoneLabels?: boolean;
   /** True if a Journey gives its first clients no prices. */
   lacksPrices?: boolean;
+  /** True if the tasks' chroot is that of a minimal host, which has no libatomic. */
+  lacksLibatomic?: boolean;
   /** Added to the configuration of each Nomad agent. */
   nomadConfig?: Record<string, unknown>;
 }
@@ -165,7 +167,7 @@ export class JobLab {
   async startNomad(index: number, binary = this.nomad): Promise<void> {
     const node = this.node(index);
     const files = Object.entries(execChroot([...nodeJsLibraries(), "/usr/sbin/nft", ...UNPACKING_PROGRAMS])).filter(
-      ([path]) => !path.includes("python"),
+      ([path]) => !path.includes("python") && !(this.layout.lacksLibatomic && path.includes("libatomic")),
     );
     node.nomad = node.createNomad({
       binary,

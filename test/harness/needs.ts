@@ -33,6 +33,7 @@ const PACKAGES = {
   tmux: "tmux",
   cc: "gcc",
   "/usr/include/stdio.h": "libc6-dev",
+  readelf: "binutils",
   clang: "clang",
   "wasm-ld": "lld",
   "/usr/bin/python3": "python3",

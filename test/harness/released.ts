@@ -44,6 +44,8 @@ export async function builtRelease(folder: RunFolder, commit: string): Promise<s
   const project = join(folder.path, `released-${commit.slice(0, 7)}`);
   // The test gets a copy, because it may change the release or run it as another user.
   await run("cp", ["-a", `${await cachedRelease(commit)}/.`, project]);
+  // packTarball() gives a release today's Node.js, which needs today's libatomic.
+  await run("cp", ["-a", join(projectRoot(), "libatomic"), project]);
   return project;
 }
 

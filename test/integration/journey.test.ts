@@ -16,7 +16,7 @@ let lab: InstallLab;
 let before: string[];
 
 beforeAll(async () => {
-  lab = new InstallLab(await newerNomad(), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES });
+  lab = new InstallLab(await newerNomad(), true, { nodes: 2, servers: 1, rules: SHIPPED_RULES, lacksLibatomic: true });
   await lab.start();
   before = await lab.inventory();
 }, TIMEOUT_MS);

@@ -64,7 +64,7 @@ step(
     await lab.interruptInstall("is not healthy yet", wrongPort(8_599));
     // The upload of a third program must spare the first on a broken client.
     await lab.run(
-      `mkdir other; cp -a ${builtProject()}/{package.json,oclif.manifest.json,LICENSE,bin,dist,nomad} other`,
+      `mkdir other; cp -a ${builtProject()}/{package.json,oclif.manifest.json,LICENSE,bin,dist,libatomic,nomad} other`,
       `ln -s ${builtProject()}/node_modules other; echo >> other/nomad/README.md`,
     );
     const output = await expectReverted(`${wrongPort(8_598)} --follow-namespace shop`, 1, "other/bin/run.js");

@@ -230,7 +230,7 @@ export class GrpcPort {
         `the ${this.options.program ?? "sidecar"} is shutting down`,
       );
     this.setServing(false);
-    // The listener closes after the last call has ended. On Node.js 24, `tryShutdown` itself does not wait for calls.
+    // The listener closes after the last call has ended.
     if (this.#listener?.listening === true) this.#listener.close(() => grace.abort());
     else grace.abort();
     this.server.tryShutdown(() => {});

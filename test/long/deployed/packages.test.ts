@@ -93,9 +93,9 @@ defineUnless(skipReason, "npm run package", () => {
       const tree = join(folder.path, architecture);
       mkdirSync(tree);
       await run("dpkg-deb", ["--extract", packageFile(architecture === "x64" ? "_amd64.deb" : "_arm64.deb"), tree]);
-      expect(readFileSync(join(tree, "usr/lib/hypercore-ibrl/bin/node")).readUInt16LE(18)).toBe(machine);
+      expect(readFileSync(join(tree, "usr/lib/hypercore-ibrl/libexec/node")).readUInt16LE(18)).toBe(machine);
       const sbom = readFileSync(join(tree, "usr/lib/hypercore-ibrl/dist/program/sbom.cdx.json"), "utf8");
-      for (const purl of ["pkg:generic/node@24.", "pkg:npm/consul@"]) expect(sbom).toContain(purl);
+      for (const purl of ["pkg:generic/node@26.", "pkg:npm/consul@"]) expect(sbom).toContain(purl);
       const { stdout } = await run("tar", ["-tzf", packageFile(`-linux-${architecture}.tar.gz`)], {
         maxBuffer: 1 << 24,
       });

@@ -18,7 +18,7 @@ function runAs(version: string) {
 }
 
 test("bin/run.js: names the required version and exits with 1 on an old Node.js", () => {
-  for (const version of ["16.0.0", "20.20.2", "22.22.0"]) {
+  for (const version of ["16.0.0", "20.20.2", "24.24.0", "25.9.0"]) {
     const { status, stdout, stderr } = runAs(version);
     expect({ status, stdout }).toEqual({ status: 1, stdout: "" });
     expect(stderr).toMatch(

@@ -17,6 +17,7 @@ const FILES = [
   "dist/program/a.js",
   "dist/page/a.js",
   "dist/proto/grpc/a.proto",
+  "libatomic/start-node.sh",
   "nomad/a.hcl",
 ];
 const NODE_JS = { program: Buffer.from("node"), licence: Buffer.from("MIT") };
@@ -34,10 +35,10 @@ function project(files: readonly string[], mode: number): string {
 describe("packProgram", () => {
   test("gives a checkout and an unpacked tarball the same bytes", () => {
     const checkout = project([...FILES, "dist/proto/messages.js", "dist/proto/sample/a.proto", "src/main.ts"], 0o600);
-    const unpacked = project([...FILES.toReversed(), "bin/node"], 0o755);
+    const unpacked = project([...FILES.toReversed(), "bin/node", "libexec/node"], 0o755);
     for (const root of [checkout, unpacked])
       writeFileSync(join(root, "dist/program/sbom.cdx.json"), '{"components":[{"type":"library"}]}');
-    addNodeToSbom(unpacked, "24.0.0");
+    addNodeToSbom(unpacked, "26.0.0");
     expect(Buffer.compare(packProgram(checkout, NODE_JS), packProgram(unpacked, NODE_JS))).toBe(0);
   });
 
@@ -46,6 +47,7 @@ describe("packProgram", () => {
     execFileSync("tar", ["-xf", "-"], { cwd, input: packProgram(project(FILES, 0o600), NODE_JS) });
     expect(FILES.map((file) => readFileSync(join(cwd, "hypercore-ibrl", file), "utf8"))).toEqual(FILES);
     expect(readFileSync(join(cwd, "hypercore-ibrl/LICENSE.node"), "utf8")).toBe("MIT");
-    expect(statSync(join(cwd, "hypercore-ibrl/bin/node")).mode & 0o100).toBe(0o100);
+    for (const program of ["bin/node", "libexec/node"])
+      expect(statSync(join(cwd, "hypercore-ibrl", program)).mode & 0o111).toBe(0o111);
   });
 });

@@ -5,7 +5,6 @@ interface Machine {
   platform: string;
   arch: string;
   config: { variables: Record<string, boolean | string> };
-  versions?: { node: string };
 }
 
 /** Asks for Node.js for x64 in a child process that describes itself as `machine`, and finds no npm. Returns the error or the last note. */
@@ -40,12 +39,9 @@ test.each([
   );
 });
 
-test.each([
-  ["24.24.0", false],
-  ["25.0.0", true],
-  ["26.10.0", true],
-])("fetchNodeJs: packing this machine's Node.js %s warns of libatomic: %s", (node, warns) => {
-  const { message } = outcomeOn({ platform: "linux", arch: "x64", config: { variables: {} }, versions: { node } });
-  expect(message).toContain(`will get this machine's Node.js ${node}.`);
-  expect(message.includes("libatomic")).toBe(warns);
+test("fetchNodeJs: after a failed download, a self-contained Node.js for the clients' platform is packed", () => {
+  const { message } = outcomeOn({ platform: "linux", arch: "x64", config: { variables: {} } });
+  expect(message).toMatch(
+    `from the npm registry, so the clients will get this machine's Node.js ${process.versions.node}.`,
+  );
 });
