@@ -1,6 +1,6 @@
 /** Formats the page's values, host states and sentences. */
 import type { ComponentChildren } from "preact";
-import { formatMbit, formatMs } from "../cli/terminal/format-values.js";
+import { formatMbit, formatMs, formatMsNumber } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { percentText } from "../base/text/figure-text.js";
@@ -42,7 +42,7 @@ export function valueText(value: number | undefined, measure: LinkMetric): strin
 /** Formats a value for a matrix cell, such as `0.45`, `33` or `12%`. The unit is shown once above the matrix. */
 export function compactValueText(value: number, measure: LinkMetric): string {
   if (measure === "loss") return percentText(value).replace(" ", "");
-  return value < 10 ? value.toFixed(value < 1 ? 2 : 1) : value.toFixed(0);
+  return value < 1 ? formatMsNumber(value) : value.toFixed(value < 10 ? 1 : 0);
 }
 
 /** Formats a latency with few digits, because more would only flicker in a list. */

@@ -56,7 +56,7 @@ test("web UI: shows that all links are good, and loads nothing from other hosts"
 test("web UI: opens a link's details by keyboard with the counts of both ends, and Escape closes them", async () => {
   await page.locator("[role=grid] [tabindex='0']").focus();
   await page.keyboard.press("ArrowRight");
-  expect(await page.locator("#cell").innerText()).toMatch(/^node-1 ↔ node-2: \d+\.\d\d ms$/);
+  expect(await page.locator("#cell").innerText()).toMatch(/^node-1 ↔ node-2: \d+\.\d{2,3} ms$/);
   await page.keyboard.press("Enter");
   const details = page.locator(".details");
   // Both ends have to publish first.

@@ -79,6 +79,7 @@ export async function readAllOutputs(host: Host, filter: string): Promise<Output
     const figures = findPrintedFigures(
       block,
       pages.map((page) => hostOnPage(page, name)),
+      (ms) => `${ms.toFixed(2)} ms`,
     );
     snapshot.hosts[name] = { ...figures, state: block.trimEnd().split(`${name}: `).at(-1) ?? "" };
   }
@@ -96,8 +97,8 @@ export async function readAllOutputs(host: Host, filter: string): Promise<Output
 }
 
 /** Returns the first candidate whose values all appear in the text. Throws if there is none. */
-function findPrintedFigures(text: string, candidates: readonly Figures[]): Figures {
-  const found = candidates.find((figures) => textsOf(figures).every((figure) => text.includes(figure)));
+function findPrintedFigures(text: string, candidates: readonly Figures[], msText = formatMs): Figures {
+  const found = candidates.find((figures) => textsOf(figures, msText).every((figure) => text.includes(figure)));
   if (text === "" || found === undefined) throw new Error(`the page had ${JSON.stringify(candidates)}, not: ${text}`);
   return found;
 }
@@ -120,9 +121,9 @@ function figuresOf(latencyMs: number | undefined, lossRatio: number | undefined)
   return { latencyMs, lossRatio: lossRatio === undefined ? undefined : Number(lossRatio.toFixed(6)) };
 }
 
-function textsOf({ latencyMs, lossRatio }: Figures): string[] {
+function textsOf({ latencyMs, lossRatio }: Figures, msText: typeof formatMs): string[] {
   return [
-    ...(latencyMs === undefined ? [] : [formatMs(latencyMs)]),
+    ...(latencyMs === undefined ? [] : [msText(latencyMs)]),
     ...(lossRatio === undefined ? [] : [formatPercent(lossRatio)]),
   ];
 }

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Ajv2020 } from "ajv/dist/2020.js";
 import type { Beacon } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
+import { formatMs } from "../../src/cli/terminal/format-values.js";
 import type { LocalCluster } from "../../src/dev/local-cluster.js";
 import type { RunFolder } from "../../src/dev/run-folder.js";
 import { listNodes } from "../../src/api/client/client.js";
@@ -299,7 +300,7 @@ test("cluster metrics: shows a latency with its source for every sidecar, in all
       const tilde = latency?.source === "estimated" ? "~" : "";
       expect(rows[i + 1]?.split(/\s{2,}/).slice(0, 2)).toEqual([
         view.name,
-        `${tilde}${((latency?.us ?? 0) / 1_000).toFixed(2)} ms`,
+        `${tilde}${formatMs((latency?.us ?? 0) / 1_000)}`,
       ]);
     }
     expect(rows[4]).toMatch(/^node-4 +- +- +- +- /);

@@ -5,6 +5,7 @@
 import { type LinkView, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { linkLatency, noLinksMessage } from "./link-list.js";
+import { formatMsNumber } from "../terminal/format-values.js";
 import { printable } from "../terminal/printable.js";
 import { displayWidth, padTo, truncate } from "../terminal/width.js";
 
@@ -51,7 +52,7 @@ function latencyCellText(link: LinkView): string {
   const mark = linkStateIgnoringRttDispute(link).state === "disputed" ? "!" : "";
   // A link whose replies came too late to be measured is shown as "?", since the peer did reply.
   if (latency === undefined) return `${link.lossRatio === 1 ? "x" : "?"}${mark}`;
-  return `${latency.source === "estimated" ? "~" : ""}${latency.ms.toFixed(2)}${mark}`;
+  return `${latency.source === "estimated" ? "~" : ""}${formatMsNumber(latency.ms)}${mark}`;
 }
 
 /** Returns the same key for both orders. NUL is a safe separator because Consul node names cannot contain it. */

@@ -58,6 +58,7 @@ export function nodeMetricsLines(view: NodeView, isTerminal: boolean, state?: st
   const declaredSuffix =
     declared === undefined || (isTerminal && declared === 1) ? "" : ` (declared ${formatScore(declared)})`;
   const price = isTerminal ? figures.setPricePerGb : figures.pricePerGb;
+  const msText = (ms: number): string => (isTerminal ? formatMs(ms) : `${ms.toFixed(2)} ms`);
   const estimated = latencySource === "estimated" ? " (estimated)" : "";
   return [
     // Nodes that were registered in the catalog by hand have no ID.
@@ -66,8 +67,8 @@ export function nodeMetricsLines(view: NodeView, isTerminal: boolean, state?: st
     ...(beaconId === undefined
       ? []
       : labelledLines(19, {
-          "  Latency:": text(figures.latencyMs, formatMs, estimated + measured),
-          "  Jitter:": text(figures.jitterMs, formatMs, measured),
+          "  Latency:": text(figures.latencyMs, msText, estimated + measured),
+          "  Jitter:": text(figures.jitterMs, msText, measured),
           "  Packet Loss:": text(figures.lossRatio, formatPercent, measured),
           "  Queue Depth:": text(figures.queueDepth, String, last),
           "  Price/GB:": text(price, formatDollars, "", "unknown"),

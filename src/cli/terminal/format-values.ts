@@ -14,9 +14,13 @@ export function formatUptime(ratio: number): string {
   return `${Math.floor(Math.round(ratio * 1_000_000) / 100) / 100}%`;
 }
 
-/** Formats milliseconds with two decimals, like Vistara Hypercore, whose output format this CLI keeps. */
 export function formatMs(ms: number): string {
-  return `${ms.toFixed(2)} ms`;
+  return `${formatMsNumber(ms)} ms`;
+}
+
+/** Formats milliseconds with two decimals, or with three below 0.1 ms, so that a few microseconds do not look like 0. */
+export function formatMsNumber(ms: number): string {
+  return ms.toFixed(ms > 0 && ms < 0.0995 ? 3 : 2);
 }
 
 /** Formats a ratio from 0 to 1 as a percentage with two decimals. */

@@ -3,8 +3,8 @@ import { Counter, Gauge, Histogram, type Registry } from "prom-client";
 
 /** The buckets range from 50 µs (within a rack) to 1 s (the probe timeout), and are densest at common latencies. */
 const RTT_BUCKETS_S = [
-  0.00005, 0.0001, 0.00015, 0.0002, 0.0003, 0.0005, 0.00075, 0.001, 0.0015, 0.002, 0.003, 0.005, 0.0075, 0.01, 0.015,
-  0.02, 0.03, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.5, 0.75, 1,
+  0.00001, 0.00002, 0.00005, 0.0001, 0.00015, 0.0002, 0.0003, 0.0005, 0.00075, 0.001, 0.0015, 0.002, 0.003, 0.005,
+  0.0075, 0.01, 0.015, 0.02, 0.03, 0.05, 0.075, 0.1, 0.15, 0.2, 0.3, 0.5, 0.75, 1,
 ];
 
 /** Wraps a gauge without labels so that it has a sample only while its value is known. */

@@ -9,6 +9,7 @@ import type { NodeAllocation, NomadApi, NomadNode } from "../../agents/nomad/api
 import { detectCapabilities } from "./capabilities.js";
 import { toRecordCoordinate } from "../../beacon/quality/coordinate.js";
 import type { NodeSummary } from "../../beacon/quality/node-summary.js";
+import { wholeUs } from "../../beacon/records/codecs/beacon-codec.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { NodeCoordinate, AgentSelf, ConsulApi } from "../../agents/consul/api.js";
 import { type LatencyEstimate, readCoordinate, readLatencyEstimate } from "./coordinates.js";
@@ -154,8 +155,8 @@ export class LocalNodeReader implements NodeReader {
     const source = summary === undefined ? "estimated" : "measured";
     return omitUndefined({
       coordinate: own && toRecordCoordinate(own),
-      latency: us === undefined ? undefined : ({ us: Math.round(us), source } as const),
-      jitterUs: summary?.jitterUs === undefined ? undefined : Math.round(summary.jitterUs),
+      latency: us === undefined ? undefined : ({ us: wholeUs(us), source } as const),
+      jitterUs: summary?.jitterUs === undefined ? undefined : wholeUs(summary.jitterUs),
       lossRatio: summary?.lossRatio,
     });
   }

@@ -30,6 +30,11 @@ export const MAX_RTT_US = 3_600_000_000; // No round trip takes longer than an h
 export const MAX_PRICE_MICRO_USD_PER_GB = 1_000_000 * PPM; // This is a million US dollars per GB, in millionths.
 export const MAX_CAPABILITIES = 64;
 
+/** Rounds a time to whole microseconds, but not down to 0, which would look like a missing measurement. */
+export function wholeUs(us: number): number {
+  return us > 0 ? Math.max(1, Math.round(us)) : us;
+}
+
 export const recordHeaderFields = {
   /** `node` and `datacenter` are the names that Consul uses. */
   node: name,

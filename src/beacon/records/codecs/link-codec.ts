@@ -1,10 +1,11 @@
 /** Declares the parts of a node's state that describe links: its probe address, its link reports and its coordinate. */
-import { MAX_RTT_US } from "./beacon-codec.js";
+import { MAX_RTT_US, wholeUs } from "./beacon-codec.js";
 import { probeExchangesField } from "./exchange-codec.js";
 import {
   ADDRESS_RULE,
   converted,
   DEVICE_RULE,
+  type Field,
   hex,
   int,
   list,
@@ -19,7 +20,6 @@ import {
   quotable,
   ratio,
   RecordError,
-  rounded,
   stringEnum,
   text,
   time,
@@ -39,7 +39,7 @@ export const MAX_FAULTS = 8;
  */
 export const MAX_FAULTS_OUTSIDE_LINK_REPORTS = 64;
 const uint32Field = int(MAX_U32);
-const microsecondsField = rounded(MAX_RTT_US);
+const microsecondsField: Field<number> = { ...int(MAX_RTT_US), write: wholeUs };
 /** The size of an IP packet. */
 export const packetSizeField = int(65_535);
 

@@ -212,3 +212,12 @@ describe("defaultPriceNote", () => {
     expect(defaultPriceNote([unpriced, unpriced], false)).toBeUndefined();
   });
 });
+
+describe("metricsListing with a jitter of 3 µs", () => {
+  const view = fullView({ beacon: { jitterUs: 3 } });
+
+  test("keeps two decimals in a pipe, and shows the microseconds on a terminal", () => {
+    expect(metricsListing([view])).toContain("Jitter:          0.00 ms\n");
+    expect(metricsListing([view], { columns: 80 })).toContain("Jitter:          0.003 ms");
+  });
+});

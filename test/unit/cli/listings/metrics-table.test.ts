@@ -35,6 +35,15 @@ const DROP_ORDER = Object.entries(NODE_COLUMNS)
   .map(([name]) => name);
 
 describe("metricsTable", () => {
+  test.each([
+    [11, 3, /0\.011 ms +0\.003 ms/],
+    [99, 1, /0\.099 ms +0\.001 ms/],
+    [100, 450, / 0\.10 ms +0\.45 ms/],
+  ])("shows a latency of %i µs and a jitter of %i µs", (us, jitterUs, row) => {
+    const view = fullView({ beacon: { latency: { us, source: "measured" }, jitterUs } });
+    expect(metricsTable([view], pipe)).toMatch(row);
+  });
+
   test("shows all columns in a pipe, aligned by display width", () => {
     expect(metricsTable(nodes, pipe)).toBe(
       [

@@ -111,11 +111,12 @@ describe("createMetrics", () => {
     expect((await samples(metrics, name))['{reason="replay"}']).toBe(4);
   });
 
-  test("sorts round-trip times from 50 µs to 1 s into distinct, ascending buckets", async () => {
+  test("sorts round-trip times from 10 µs to 1 s into distinct, ascending buckets", async () => {
     const metrics = newMetrics();
     for (const seconds of [0.00004, 0.00012, 0.02, 0.9, 3]) metrics.probeRtt.observe(seconds);
     const buckets = await samples(metrics, "hypercore_ibrl_probe_rtt_seconds_bucket");
     expect(buckets).toMatchObject({
+      '{le="0.00001"}': 0,
       '{le="0.00005"}': 1,
       '{le="0.0001"}': 1,
       '{le="0.00015"}': 2,
