@@ -23,6 +23,8 @@ export const NOMAD_SINCE = {
   safeVolumeCreation: "2.0.1",
   /** Creating volumes is safe, and a job may also run in all node pools. */
   unattendedVolumeCreation: "2.0.2",
+  /** A new version of a system job gets a deployment although the last one has failed. */
+  deploymentAfterFailure: "2.0.7",
 } as const;
 
 export function nomadHas(ability: keyof typeof NOMAD_SINCE, version: string): boolean {

@@ -36,3 +36,8 @@ export function clientsWithoutDeployments({ clients }: Pick<Survey, "clients">, 
     .filter((client) => client.isReady && client.isEligible && reasonOutOfScope(client, scope) === undefined)
     .filter(({ version }) => !nomadHas("systemDeployments", version));
 }
+
+/** Returns true if Nomad creates no deployment for the sidecars because an earlier one has failed. Any server may decide that. */
+export function isBlockedByFailedDeployment(survey: Pick<Survey, "hasFailedDeployment" | "serverVersions">): boolean {
+  return survey.hasFailedDeployment && !survey.serverVersions.every((one) => nomadHas("deploymentAfterFailure", one));
+}

@@ -9,7 +9,12 @@ import { PROGRAM_VOLUME, STATE_VOLUME, type TokenRole } from "../names.js";
 import type { Choices } from "../record.js";
 import type { Survey } from "../survey.js";
 import type { Configuration } from "./choices.js";
-import { type ClientSelection, clientsWithoutDeployments, selectClients } from "./clients.js";
+import {
+  type ClientSelection,
+  clientsWithoutDeployments,
+  isBlockedByFailedDeployment,
+  selectClients,
+} from "./clients.js";
 import { installedFiles } from "./installed.js";
 import { mayMoveIn, type Rights, rightsOf, type VolumeTask } from "./rights.js";
 import { planSecrets, type SecretsPlan } from "./secrets.js";
@@ -90,7 +95,7 @@ export function planInstall({ survey, installId, release, choices, files, consul
   const nomadVersion = versions.reduce((oldest, one) => (isVersionAtLeast(one, numbersOf(oldest)) ? oldest : one));
   const stopsBadUpdates =
     nomadHas("systemDeployments", nomadVersion) &&
-    !survey.hasFailedDeployment &&
+    !isBlockedByFailedDeployment(survey) &&
     clientsWithoutDeployments(survey, choices).length === 0;
   const volumeTask = volumeTaskOf(survey, choices, nomadVersion);
   const { hasPlacement, followNamespaces } = choices;

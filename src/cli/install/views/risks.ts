@@ -2,7 +2,7 @@
 import { NOMAD_SINCE, nomadHas } from "../../../agents/nomad/admin/versions.js";
 import { someNames } from "../../../base/text/figure-text.js";
 import { SIDECAR_JOB } from "../names.js";
-import { clientsWithoutDeployments } from "../plan/clients.js";
+import { clientsWithoutDeployments, isBlockedByFailedDeployment } from "../plan/clients.js";
 import type { Plan } from "../plan/plan.js";
 import { wayBackText } from "./outcome.js";
 
@@ -62,7 +62,7 @@ export function updateRisks(plan: Plan): string[] {
   const { survey, choices } = plan;
   if (survey.sidecarJob === undefined || plan.stopsBadUpdates) return [];
   const advice = `Keep this command running: it reverts the update if all new sidecars fail. ${wayBackText(plan)}`;
-  if (survey.hasFailedDeployment)
+  if (isBlockedByFailedDeployment(survey))
     return [
       `An earlier deployment of ${SIDECAR_JOB} has failed, so Nomad will not stop a bad update. ${advice}`,
       "To restore Nomad's own protection, run `nomad system gc` after an update has replaced all sidecars. " +

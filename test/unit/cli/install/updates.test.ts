@@ -208,6 +208,17 @@ describe("planText", () => {
     expect(text).toMatch(/, 1 at a time.*will not stop a bad update.*nomad system gc/);
   });
 
+  test.each([
+    { serverVersions: ["2.0.6"], warns: true },
+    { serverVersions: ["2.0.7", "2.0.6", "2.0.7"], warns: true },
+    { serverVersions: ["2.0.7"], warns: false },
+    { serverVersions: ["2.0.10+ent", "2.1.1"], warns: false },
+  ])("after a failed deployment on servers with $serverVersions, warns: $warns", ({ serverVersions, warns }) => {
+    const { text } = planned(installed({ ...manyClients(100), serverVersions, hasFailedDeployment: true }));
+    expect(text).toContain(`, ${warns ? 1 : 5} at a time`);
+    expect(/will not stop a bad update|nomad system gc/.test(text)).toBe(warns);
+  });
+
   test("estimates only a long run, and says how to go back on an old Nomad", () => {
     expect(planned(manyClients(50)).text).not.toContain("takes about");
     expect(planned(manyClients(500)).text).toMatch(/24(.0+)? GB to 500 clients takes about 42 min.*--url/);
