@@ -1,5 +1,4 @@
-/** Shows the details of a link or a host. The panel covers the charts but never the matrix, and Escape closes it. */
-import { useLayoutEffect } from "preact/hooks";
+/** Shows the details of a link or a host. The panel covers the charts but never the matrix. */
 import { aboutText, STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../base/text/figure-text.js";
 import { formatUtcTime } from "../base/text/time-text.js";
@@ -40,18 +39,7 @@ const EVIDENCE_TEXTS = {
 
 export function Details() {
   const { item } = view.value;
-  const isOpen = item?.type === "node" || item?.type === "link";
-  // A layout effect installs the handler before the user can press a key.
-  useLayoutEffect(() => {
-    if (!isOpen) return undefined;
-    // The handler is on the document, because an element that is rendered again can lose the focus.
-    const onKeyDown = ({ key, defaultPrevented }: KeyboardEvent): void => {
-      if (key === "Escape" && !defaultPrevented) closeItem();
-    };
-    document.addEventListener("keydown", onKeyDown);
-    return () => document.removeEventListener("keydown", onKeyDown);
-  }, [isOpen]);
-  if (!isOpen) return null;
+  if (item?.type !== "node" && item?.type !== "link") return null;
   const names = item.type === "node" ? [item.name] : [item.from, item.to];
   const unknown = names.find((name) => !cluster.value?.nodes.some((node) => node.name === name));
   return (

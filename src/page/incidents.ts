@@ -4,6 +4,7 @@ import { type Incident, isSettled } from "../beacon/incidents/incident.js";
 import { type ListedFault, listFaults } from "../cli/faults/fault-list.js";
 import type { IncidentListing } from "../features/incidents/listing.js";
 import type { Item } from "./address/address.js";
+import { findFault, firstNodesOf } from "./address/find-fault.js";
 import { correctView, view } from "./address/router.js";
 import { fetchJson, type ReadStatus, Resource } from "./requests.js";
 import { cluster, incidents, nowMs, RECENT_FAULT_MS } from "./state.js";
@@ -46,31 +47,15 @@ export const selection = computed(() => {
   return item?.type === "incident" || item?.type === "fault" ? item : undefined;
 });
 
-/** The start of a fault can still change by this much, while more of its links report it. */
-const START_TOLERANCE_MS = 300_000;
-
 export const selectedFault = computed((): ListedFault | undefined => {
   const item = selection.value;
-  if (item?.type !== "fault") return faults.value.find(({ id }) => id === item?.id);
-  const distanceMs = ({ sinceMs }: ListedFault): number => Math.abs((sinceMs ?? item.sinceMs) - item.sinceMs);
-  return faults.value
-    .filter((fault) => fault.kind === item.kind && firstNodesOf(fault).join() === item.nodes.join())
-    .filter(
-      ({ sinceMs, untilMs }) =>
-        (sinceMs ?? 0) - START_TOLERANCE_MS <= item.sinceMs && item.sinceMs <= (untilMs ?? Infinity),
-    )
-    .sort((a, b) => distanceMs(a) - distanceMs(b))[0];
+  return item?.type === "fault" ? findFault(faults.value, item) : faults.value.find(({ id }) => id === item?.id);
 });
 
 export function itemOf(fault: ListedFault): Item {
   const { id, kind, sinceMs } = fault;
   if (id !== null) return { type: "incident", id };
   return { type: "fault", kind, sinceMs: Math.round(sinceMs ?? cluster.peek()?.atMs ?? 0), nodes: firstNodesOf(fault) };
-}
-
-/** Two names tell faults apart, and keep the address of a zone's fault short. */
-function firstNodesOf({ nodes }: ListedFault): string[] {
-  return nodes.toSorted().slice(0, 2);
 }
 
 /** Polls the incidents, and puts the selected fault's ID into the address once it has one. */

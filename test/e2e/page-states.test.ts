@@ -191,6 +191,43 @@ test("web UI: lists a workload that is down with its reason, and the sidecars on
   });
 }, 120_000);
 
+test("web UI: the address keeps the workloads' filter, which finds what `cluster list` prints", async () => {
+  const stateOf = (host: number) => ({
+    workloads: [{ ...workload(host), job: "web", namespace: "shop", taskGroup: host === 2 ? "cart" : "api" }],
+  });
+  await withPage({ hosts: 3, stateOf }, async (page, { url }) => {
+    const expectRows = (...rows: RegExp[]) =>
+      eventually(async () =>
+        expect(await page.locator(".works tbody tr").allInnerTexts()).toEqual(rows.map(expect.stringMatching)),
+      );
+    await page.getByRole("tab", { name: "Workloads 3" }).click();
+    await page.getByLabel("Filter workloads").pressSequentially("shop:web/cart");
+    await page.reload();
+    await expectRows(/^shop:web\/cart\s00000002\snode-2/);
+    await savePicture(page, "workloads-filter");
+    await page.goBack();
+    expect(page.url()).toBe(url);
+    await page.goto(`${url}#workloads&filter=00000003`);
+    await expectRows(/node-3/);
+  });
+}, 120_000);
+
+test("web UI: Escape closes a fault's panel, Back returns the focus to the map, and the map leaves Alt+Left alone", async () => {
+  await withPage({ hosts: 5, faultOf: ofHost(3, LOSSY) }, async (page, { url }) => {
+    await page.goto(`${url}#fault=interruption,${SINCE_MS + 4_000},node-1,node-3`);
+    await page.locator(".days dl").getByText("node-3 loses packets").waitFor();
+    await page.keyboard.press("Escape");
+    await page.waitForURL(`${url}#faults`);
+    await page.locator("[role=grid] tbody th").nth(1).click();
+    await page.getByRole("heading", { name: "node-2", exact: true }).waitFor();
+    await page.goBack();
+    await eventually(async () => expect(await page.evaluate("document.activeElement.textContent")).toBe("node-2"));
+    const pressAltLeft = `document.activeElement.dispatchEvent(
+      new KeyboardEvent("keydown", { key: "ArrowLeft", altKey: true, bubbles: true, cancelable: true }))`;
+    expect(await page.evaluate(pressAltLeft)).toBe(true);
+  });
+}, 120_000);
+
 test("web UI: a phone shows 100 nodes with whole names, opens details by touch, and scrolls to a linked fault", async () => {
   const finding = { ...lossOfNode3("", 0).finding, nodes: [longName(37)] };
   const incidents = [lossOfNode3("0000aaaa", SINCE_MS, { finding })];

@@ -193,22 +193,16 @@ describe("web UI: with a server, an ineligible client and two namespaces", () =>
     await setEligible("node-3", "eligible");
     await runRebalanced("default", "video");
     await page.getByRole("searchbox").fill("video running");
-    const videos = [
-      ["video", "default", "node-2", "running"],
-      ["video", "default", "node-3", "running"],
-      ["video", "shop", "node-2", "running"],
-      ["video", "shop", "node-2", "running"],
-    ];
-    await eventually(async () => expect(await rowsOnPage(".works")).toEqual(videos));
-    const { nodes } = JSON.parse(await viaSidecar("cluster", "list", "--json")) as {
-      nodes: { node: string; workloads: { name: string; namespace: string; status: string }[] | null }[];
-    };
-    const listed = nodes.flatMap((one) =>
-      (one.workloads ?? []).map(({ name, namespace, status }) => [name, namespace, one.node, status]),
-    );
-    expect(listed.filter(([name]) => name === "video").sort((a, b) => String(a).localeCompare(String(b)))).toEqual(
-      videos,
-    );
+    await eventually(async () => expect(await rowsOnPage(".works")).toHaveLength(4));
+    const videos = await rowsOnPage(".works");
+    expect(videos.map(([name, , node]) => `${name} ${node}`).sort()).toEqual([
+      "shop:video/g node-2",
+      "shop:video/g node-2",
+      "video/g node-2",
+      "video/g node-3",
+    ]);
+    const listed = await viaSidecar("cluster", "list");
+    for (const [name, id] of videos) expect(listed).toMatch(new RegExp(`${id}.* ${name} `));
   }, 120_000);
 
   test("Try a policy has the places and scores of `policy rank`, through a sidecar and with --consul", async () => {

@@ -1,10 +1,19 @@
 /** Chooses a workload's display name: its given name, or else its image or command, or else its Nomad job ID. */
-import type { WorkloadSource } from "./record.js";
+import type { Workload, WorkloadSource } from "./record.js";
 
 const MAX_NAME_LENGTH = 60;
 
 export function workloadName({ job, source }: { job: string; source?: WorkloadSource | undefined }): string {
   return source === undefined ? job : (source.name ?? shortenImageRef(source.imageRef));
+}
+
+/** Returns `[namespace:]job/group`. The task group is included because a Nomad job can have several. */
+export function taskGroupName({
+  job,
+  taskGroup,
+  namespace,
+}: Pick<Workload, "job" | "taskGroup" | "namespace">): string {
+  return `${namespace === "default" || namespace === "" ? "" : `${namespace}:`}${job}/${taskGroup}`;
 }
 
 /** Removes the query, which has the arguments and the URLs of artifacts. Those can contain secrets, so no record has them. */

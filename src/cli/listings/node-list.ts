@@ -1,12 +1,12 @@
 /** Renders `cluster list` for a terminal: a table of nodes, a table of workloads, and why any are not running. */
-import { workloadName } from "../../beacon/records/workload-name.js";
+import { taskGroupName, workloadName } from "../../beacon/records/workload-name.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import { type Columns, keyIdLabel, layOutTable, type TableOptions, renderTableWithNotes } from "../terminal/columns.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
 import { formatDuration } from "../terminal/format-values.js";
 import { type NodeTableOptions, nodeStates, STATE_COLUMN, type StateText } from "./node-state.js";
-import { taskGroupName, type NotRunningWorkloads } from "./workload-listing.js";
+import type { NotRunningWorkloads } from "./workload-listing.js";
 
 const COLUMNS: Columns<NodeDisplayValues & { view: NodeView; state: StateText | undefined }> = {
   node: { cell: ({ view }) => view.name, isLeftAligned: true, shrinkOrder: 1 },

@@ -1,7 +1,7 @@
 /** Renders `cluster list` for a pipe, in the style of the metrics listing. node-list.ts renders it for a terminal. */
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
 import type { WorkloadStatus } from "../../features/pinned-workloads/workload-status.js";
-import type { Workload } from "../../beacon/records/record.js";
+import { taskGroupName } from "../../beacon/records/workload-name.js";
 import type { DownWorkload } from "../../beacon/records/codecs/state-codec.js";
 import { nodeDisplayValues } from "../terminal/figures.js";
 import { labelledLines, joinLines, printable } from "../terminal/printable.js";
@@ -71,11 +71,6 @@ function nodeWorkloadLines(view: NodeView, nowMs: number): string[] {
     ...alignColumns(rows),
     "",
   ];
-}
-
-/** Returns `[namespace:]job/group`. The task group is included because a Nomad job can have several. */
-export function taskGroupName({ job, taskGroup, namespace }: Workload): string {
-  return `${namespace === "default" || namespace === "" ? "" : `${namespace}:`}${job}/${taskGroup}`;
 }
 
 function alignColumns(rows: readonly string[][]): string[] {

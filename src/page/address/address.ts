@@ -22,6 +22,8 @@ export interface View {
   tab: Tab;
   /** The policy that is chosen in the tab "placement" or "policy". */
   policy?: string | undefined;
+  /** The filter of the tab "workloads". */
+  filter?: string | undefined;
   item?: Item | undefined;
   /** The map's value. The default is the latency. */
   measure?: LinkMetric | undefined;
@@ -30,9 +32,10 @@ export interface View {
 }
 
 /** Returns the fragment with its `#`, or an empty string for the first view. */
-export function addressOf({ tab, policy, item, measure, period }: View): string {
+export function addressOf({ tab, policy, filter, item, measure, period }: View): string {
   const parts = [
     ...(tab === defaultTabOf(item) ? [] : [policy === undefined ? tab : `${tab}=${encodeURIComponent(policy)}`]),
+    ...(tab === "workloads" && filter ? [`filter=${encodeURIComponent(filter)}`] : []),
     ...(item === undefined ? [] : [`${item.type}=${valuesOf(item).map(encodeURIComponent).join()}`]),
     ...(measure === undefined || measure === "latency" ? [] : [`measure=${measure}`]),
     ...(period === undefined ? [] : [`period=${period}`]),
@@ -56,7 +59,7 @@ export function parseAddress(fragment: string): View {
   const policy = (hasPolicies && valueOf(tab)) || undefined;
   const measure = LINK_METRICS.find((name) => name === valueOf("measure"));
   const period = PERIODS.find((name) => name === valueOf("period"));
-  return { tab, policy, item, measure, period };
+  return { tab, policy, filter: valueOf("filter"), item, measure, period };
 }
 
 function defaultTabOf(item: Item | undefined): Tab {

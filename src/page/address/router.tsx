@@ -13,8 +13,16 @@ let itemOpener: Element | null = null;
 export function followAddress(): void {
   correctView({});
   addEventListener("hashchange", () => {
-    correctView(parseAddress(location.hash));
+    const next = parseAddress(location.hash);
+    if (view.peek().item !== undefined && next.item === undefined) focusOpener();
+    correctView(next);
     arrivals.value += 1;
+  });
+  // The handler is on the document, because an element that is rendered again can lose the focus.
+  document.addEventListener("keydown", ({ key, defaultPrevented, target }) => {
+    // In a filter, Escape clears the text.
+    const clearsFilter = target instanceof HTMLInputElement && target.type === "search" && target.value !== "";
+    if (key === "Escape" && !defaultPrevented && !clearsFilter && view.peek().item !== undefined) closeItem();
   });
 }
 
@@ -45,7 +53,11 @@ export function openItem(item: Item): void {
 /** Closes the item's panel and returns the focus to the element that opened it. */
 export function closeItem(): void {
   changeView({ item: undefined });
-  // The focus is set later, because the element that opened the panel can be hidden until the next render.
+  focusOpener();
+}
+
+/** The focus is set later, because the element that opened the panel can be hidden until the next render. */
+function focusOpener(): void {
   setTimeout(() => itemOpener instanceof HTMLElement && itemOpener.focus());
 }
 

@@ -118,6 +118,8 @@ export function Matrix() {
     Math.min(focusedCell.value[1], columns.length - 1),
   ];
   const onKeyDown = (event: KeyboardEvent): void => {
+    // With Alt, the arrows are the browser's Back and Forward.
+    if (event.altKey) return;
     const step = ARROW_KEY_MOVES[event.key];
     if (step !== undefined) {
       const row = Math.max(0, Math.min(rows.length - 1, atRow + step[0]));

@@ -91,7 +91,7 @@ export function SelectedFaultFacts() {
     return item?.type === "incident" ? (
       <UnlistedIncident id={item.id} />
     ) : (
-      <p class="note">This fault is no longer listed. It may have become a part of another one.</p>
+      <p class="note">This fault is no longer listed.</p>
     );
   const advice = adviceFor(fault);
   const command = silenceCommand(fault);

@@ -1,5 +1,4 @@
 /** Filters and pages the long lists of the tabs. */
-import type { Signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 
 const ROWS_PER_PAGE = 50;
@@ -24,7 +23,8 @@ export function matches(filter: string, texts: readonly (string | undefined)[]):
     .every((word) => text.includes(word));
 }
 
-export function Filter({ text, what, example }: { text: Signal<string>; what: string; example: string }) {
+/** `text` is usually a signal. */
+export function Filter({ text, what, example }: { text: { value: string }; what: string; example: string }) {
   return (
     <input
       type="search"

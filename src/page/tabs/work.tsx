@@ -3,6 +3,8 @@ import { signal } from "@preact/signals";
 import { useState } from "preact/hooks";
 import { compareNames } from "../../base/text/natural-order.js";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
+import { taskGroupName } from "../../beacon/records/workload-name.js";
+import { correctView, view } from "../address/router.js";
 import { Outdated } from "../outdated.js";
 import { fetchJson } from "../requests.js";
 import { cluster, nowMs } from "../state.js";
@@ -18,15 +20,30 @@ interface PlacementReason {
   decidedBy: string;
 }
 
-const filter = signal("");
+/** The filter is kept in the address, and typing adds no step for Back. */
+const filter = {
+  get value(): string {
+    return view.value.filter ?? "";
+  },
+  set value(text) {
+    correctView({ filter: text });
+  },
+};
 
 /** The files in nomad/ give the sidecar's own job this ID. */
 const SIDECAR_JOB = "hypercore-ibrl";
+const SHORT_ID_CHARS = 8;
 const showsSidecars = signal(false);
 
 function workloadsOnNodes(): PlacedWorkload[] {
   return (cluster.value?.nodes ?? []).flatMap(({ name: node, isCurrent, workloads = [] }) =>
-    workloads.map((work) => ({ ...work, isCurrent, node })),
+    // As in `cluster list`, only a spawned workload has a name other than its group's.
+    workloads.map((work) => ({
+      ...work,
+      name: work.name === work.job ? taskGroupName(work) : work.name,
+      isCurrent,
+      node,
+    })),
   );
 }
 
@@ -45,10 +62,8 @@ export function workloadCount(): number | undefined {
 export function Workloads() {
   const all = listedWorkloads();
   const found = all
-    .filter((work) => matches(filter.value, [work.name, work.namespace, work.node, statusText(work)]))
-    .sort(
-      (a, b) => compareNames(a.name, b.name) || compareNames(a.namespace, b.namespace) || compareNames(a.node, b.node),
-    );
+    .filter((work) => matches(filter.value, [work.name, work.namespace, work.id, work.node, statusText(work)]))
+    .sort((a, b) => compareNames(a.name, b.name) || compareNames(a.node, b.node));
   const { rows, more } = usePages(found);
   const hidden = cluster.value?.jobsHidden;
   if (hidden !== undefined) return <Outdated what="the workloads" status={{ problem: hidden, isRefused: true }} />;
@@ -75,8 +90,8 @@ export function Workloads() {
         <table class="rows works">
           <thead>
             <tr>
-              <th>job</th>
-              <th>namespace</th>
+              <th>workload</th>
+              <th>allocation</th>
               <th>node</th>
               <th>status</th>
             </tr>
@@ -85,7 +100,7 @@ export function Workloads() {
             {rows.map((work) => (
               <tr key={work.id}>
                 <td>{work.name}</td>
-                <td>{work.namespace}</td>
+                <td>{work.id.slice(0, SHORT_ID_CHARS)}</td>
                 <td>{work.node}</td>
                 <td>
                   <Status {...work} />

@@ -189,10 +189,11 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     evidence: evidence.length === 0 ? undefined : evidence.map(({ kind, seenAtMs }) => ({ kind, seenAtMs })),
     capabilities: record?.capabilities,
     coordinate: state?.coordinate,
-    workloads: state?.workloads?.map(({ id, job, namespace, status, source }) =>
+    workloads: state?.workloads?.map(({ id, job, taskGroup, namespace, status, source }) =>
       omitUndefined({
         id,
         job,
+        taskGroup,
         namespace,
         name: workloadName({ job, source }),
         status,

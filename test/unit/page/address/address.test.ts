@@ -5,6 +5,7 @@ describe("addressOf and parseAddress", () => {
     ["", { tab: "nodes" }],
     ["#measure=loss&period=hour", { tab: "nodes", measure: "loss", period: "hour" }],
     ["#traffic", { tab: "traffic" }],
+    ["#workloads&filter=shop%3Aweb%2Fapi%20a%2Cb", { tab: "workloads", filter: "shop:web/api a,b" }],
     ["#placement=near-pg", { tab: "placement", policy: "near-pg" }],
     ["#node=node-3", { tab: "nodes", item: { type: "node", name: "node-3" } }],
     ["#node=a%2Cb%26c%3D%2B%20d", { tab: "nodes", item: { type: "node", name: "a,b&c=+ d" } }],
