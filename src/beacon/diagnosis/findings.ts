@@ -20,7 +20,7 @@ import { stallsExplainDelay } from "./detect/stalls.js";
 import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evidence/network.js";
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
-import { FAULT_SCOPES, type Place, type PlacedFault, placeFaults } from "./places.js";
+import { FAULT_SCOPES, isLocal, type Place, type PlacedFault, placeFaults } from "./places.js";
 import type { GapHint, QuorumHint } from "./summary/quorum.js";
 
 export interface Finding extends Place {
@@ -103,14 +103,17 @@ const MIN_REPORT_AFTER_OUTAGE_MS = 10_000;
 /** An outage that began this soon after its link was first judged began with the first probes that count. */
 const FIRST_PROBES_MS = 25_000;
 
-export function faultsByLink({ links, nodes, nowMs, badAfterMs }: SignedLinks): FaultsByLink {
+export function faultsByLink(
+  { links, nodes, nowMs, badAfterMs }: SignedLinks,
+  { hasGracePeriods = true } = {},
+): FaultsByLink {
   const hasRunSince = (node: string, sinceMs: number): boolean => hasSidecarRunSince(nodes.get(node), sinceMs, nowMs);
   const stateOf = (node: string) => nodes.get(node)?.state?.record;
   const options: LinkIssueOptions = {
     badAfterMs,
     hasRunSince,
     isInGracePeriod: (fault, signer, peer) =>
-      isInGracePeriod(fault, { signer: stateOf(signer), peer, peerState: stateOf(peer) }, nowMs),
+      hasGracePeriods && isInGracePeriod(fault, { signer: stateOf(signer), peer, peerState: stateOf(peer) }, nowMs),
   };
   const faults = new Map<LinkView, [LinkIssue, ...LinkIssue[]]>();
   for (const link of links) {
@@ -140,9 +143,24 @@ export function findingsOf(signed: SignedLinks, allFaults: FaultsByLink): Findin
   if (faults.size === 0) return [];
   const stateOf = (node: string) => nodes.get(node)?.state?.record;
   const network = networkOf(links, labelsOf ?? ((node) => stateOf(node) ?? {}));
-  return placeFaults({ ...network, faults, atMs: nowMs, stateOf, closedGroup })
+  const evidence = { ...network, atMs: nowMs, stateOf, closedGroup };
+  const first = placeFaults({ ...evidence, faults });
+  const shared = faultsByLink({ ...signed, links: links.filter(hasSharedDelay(first)) }, { hasGracePeriods: false });
+  const places = shared.size === 0 ? first : placeFaults({ ...evidence, faults: new Map([...faults, ...shared]) });
+  return places
     .map((placed) => withCounters(buildFinding(placed, nodes, nowMs), (node) => nodes.get(node)))
     .sort(compareFindings);
+}
+
+/**
+ * A busy node's grace period lowers the level of only its own links. If other links have the same delay, that would split
+ * one fault into a bad and a degraded part. The returned function tells the links of the degraded part.
+ */
+function hasSharedDelay(places: readonly PlacedFault[]): (link: LinkView) => boolean {
+  const delays = places.filter(({ issues }) => issues[0]?.kind === "slow");
+  const wide = delays.filter(({ level, place }) => level === "degraded" && !isLocal(place));
+  const parts = delays.some(({ level }) => level === "bad") ? wide : [];
+  return (link) => parts.some(({ explained }) => explained.has(link));
 }
 
 /** Sorts the worst finding first: by level, and then by scope in the order host, cluster, boundary, link. */
@@ -212,14 +230,20 @@ function findBusyHint(
   nowMs: number,
 ): CauseHint | undefined {
   const delays = issues.filter(({ kind }) => kind === "late-tail" || kind === "slow");
-  for (const node of place.scope === "host" || place.scope === "link" ? place.nodes.toSorted() : [])
-    for (const { kind, level, sinceMs = 0, untilMs = nowMs } of delays) {
+  const suspects =
+    place.scope === "cluster" ? [...nodes.keys()] : (place.sides?.flatMap((side) => side.nodes) ?? place.nodes);
+  const hints = suspects.toSorted().flatMap((node) => {
+    const state = nodes.get(node)?.state?.record;
+    for (const { kind, level, sinceMs = 0, untilMs = nowMs } of state?.busyPeriods === undefined ? [] : delays) {
       // A delay in its grace period can have paused, and then has a later start than the traffic.
-      const canResume = kind === "slow" && level === "degraded";
-      const period = busyPeriodOf(nodes.get(node)?.state?.record, { sinceMs, untilMs }, canResume);
-      if (period !== undefined) return { type: "busy", node, kbit: period.kbit, isSending: period.isSending };
+      const canResume = isLocal(place) && kind === "slow" && level === "degraded";
+      const period = busyPeriodOf(state, { sinceMs, untilMs }, canResume);
+      if (period !== undefined) return { type: "busy" as const, node, kbit: period.kbit, isSending: period.isSending };
     }
-  return undefined;
+    return [];
+  });
+  // Among many nodes, the traffic of some jumps by chance. The heaviest is the most likely to fill a shared link.
+  return isLocal(place) ? hints[0] : hints.toSorted((a, b) => b.kbit - a.kbit)[0];
 }
 
 function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: SignedLinks["nodes"]): CauseHint | undefined {

@@ -33,6 +33,11 @@ export interface Place {
   sides?: readonly [BoundarySide, BoundarySide];
 }
 
+/** Returns true for a node or a link, and false for a boundary or the cluster. */
+export function isLocal({ scope }: Pick<Place, "scope">): boolean {
+  return scope === "host" || scope === "link";
+}
+
 export interface PlacedFault {
   place: Place;
   level: FaultLevel;

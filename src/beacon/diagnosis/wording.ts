@@ -9,7 +9,7 @@ import type { Finding } from "./findings.js";
 import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
-import type { Place } from "./places.js";
+import { isLocal, type Place } from "./places.js";
 import { bridgeAdvice, lastHopText } from "./summary/hops.js";
 import { failureToleranceText, gapWords } from "./summary/quorum.js";
 import { unreachedServerAdvice } from "./summary/servers.js";
@@ -40,8 +40,8 @@ export function stalledEndOf({ kind, scope, hint, worst }: Finding): string | un
 }
 
 /** Returns the node whose own traffic gives this finding's delay a grace period. */
-export function busyNodeOf({ level, hint }: Finding): string | undefined {
-  return hint?.type === "busy" && level !== "bad" ? hint.node : undefined;
+export function busyNodeOf({ level, scope, hint }: Finding): string | undefined {
+  return hint?.type === "busy" && level !== "bad" && isLocal({ scope }) ? hint.node : undefined;
 }
 
 /** Returns the words of a finding whose hint names its cause. They replace those of its kind. */
@@ -72,8 +72,8 @@ function targetHostWords(finding: Finding, service: string): CauseWords {
 
 /** Returns a sentence such as `node-3 drops large packets.` */
 export function findingText(finding: Finding): string {
-  const { kind, scope, level, hint } = finding;
-  if (hint?.type === "busy" && level !== "bad") return busyText(hint.node, hint);
+  const { kind, scope, hint } = finding;
+  if (hint?.type === "busy" && busyNodeOf(finding) !== undefined) return busyText(hint.node, hint);
   if (kind === "probe-port" && scope === "cluster") return "No probe gets through.";
   if (kind === "nomad-servers" && scope === "cluster") return `Several nodes ${KINDS[kind].words.several}.`;
   return causeWordsOf(finding)?.text ?? `${subjectText(finding)} ${KINDS[kind].words.one}.`;
@@ -115,18 +115,20 @@ export function adviceText(finding: Finding, options: AdviceOptions = {}): strin
 }
 
 function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {
-  const { kind, scope, hint, counters = [] } = finding;
+  const { kind, hint, counters = [] } = finding;
   const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding, options)];
   // Counters cannot explain the faults of a sidecar or of its probes.
   if (kind === "host-stalled" || kind === "probe-port") return advice;
   if (causes === undefined) return hint === undefined ? `${advice} ${noCauseText(counters) ?? ""}`.trimEnd() : advice;
   // A cause says where to look better than the general advice for a node or link does.
-  const isGeneral = hint === undefined && KINDS[kind].cure === undefined && (scope === "host" || scope === "link");
+  const isGeneral = hint === undefined && KINDS[kind].cure === undefined && isLocal(finding);
   return isGeneral ? causes : `${causes} ${advice}`;
 }
 
 function adviceWithoutCounters(finding: Finding, { subject, order = "first" }: AdviceOptions): string {
   const { kind, scope, level, nodes, worst, hint, counters = [] } = finding;
+  if (hint?.type === "busy" && !isLocal(finding))
+    return `${busyText(hint.node, hint)} The delay began with that traffic, so check whether it fills an uplink that the other nodes share.`;
   if (hint?.type === "busy")
     return level === "bad"
       ? `${busyText(hint.node, hint)} Limit this traffic. IBRL tolerates delay from heavy traffic for only ten minutes, once an hour.`

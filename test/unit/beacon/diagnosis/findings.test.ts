@@ -584,6 +584,46 @@ describe("findingsOf: a busy node", () => {
     expect(found(nodes)).toEqual([BUSY]);
   });
 
+  describe("at a wider place", () => {
+    const lateTail: LinkFault = { ...slow(2), what: "late-tail", shareRatio: 0.3 };
+    const zoneOf = (host: number, size: number) => (host <= size / 2 ? "a" : "b");
+    const betweenZones = (size: number, fault: LinkFault, jumps: Record<number, BusyPeriod>) =>
+      cluster(
+        size,
+        (from, to) => (zoneOf(from, size) === zoneOf(to, size) ? undefined : { faults: [fault] }),
+        (host) => ({ zone: zoneOf(host, size), ...(jumps[host] && { busyPeriods: [jumps[host]] }) }),
+      );
+
+    test.each([
+      [4, slow(2)],
+      [4, lateTail],
+      [8, slow(2)],
+      [8, lateTail],
+    ])(
+      "names the heaviest traffic that began with a delay between zones of %d nodes, at the same level",
+      (size, fault) => {
+        const jumps = { 2: jump(2), 3: { ...jump(2), kbit: 12_000 }, [size]: { ...jump(30), kbit: 900_000 } };
+        const nodes = betweenZones(size, fault, jumps);
+        expect(found(nodes)).toEqual(found(betweenZones(size, fault, {})));
+        expect(json(nodes).advice).toMatch(/^h2 is busy: it receives 95 Mbit\/s\. The delay began with that traffic/);
+      },
+    );
+
+    test("names no node whose traffic began at another time", () => {
+      expect(json(betweenZones(8, slow(2), { 2: jump(30) })).advice).toContain("The nodes themselves are fine.");
+    });
+
+    test("names the node if all links are slow", () => {
+      const nodes = cluster(
+        6,
+        () => ({ faults: [slow(2)] }),
+        (host) => (host === 5 ? { busyPeriods: [jump(2)] } : {}),
+      );
+      expect(found(nodes)).toEqual(["bad cluster: The whole network is slow."]);
+      expect(json(nodes).advice).toMatch(/^h5 is busy/);
+    });
+  });
+
   test.each([
     [4, "degraded"],
     [14, "bad"],
