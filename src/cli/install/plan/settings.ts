@@ -49,6 +49,8 @@ export const FILE_ITEMS: Settings = {
 const MAX_FILE_BYTES = 48_000;
 /** The install chooses these settings itself, or they would be wrong for all nodes but one. */
 const FIXED_SETTINGS = new Set<SettingName>(["enable-placement", "node-name", "consul-datacenter", "nomad-namespace"]);
+/** The plan and the controllers' permissions follow from these settings, so they must be the same on every client. */
+const SELECTION_SETTINGS = new Set<SettingName>(["rebalance", "rebalance-except"]);
 /** Nomad replaces such a text, as in `${attr.unique.network.ip-address}`, on each client. */
 const INTERPOLATION = /\$\{[\w.-]+\}/g;
 const DEFAULT_PROBE_PORT = 8_862;
@@ -166,7 +168,7 @@ export function parseSettings(settings: Settings, files: Files) {
     );
   const known = Object.entries(settings).flatMap(([variable, value]): [string, string][] => {
     if (variable.endsWith("_ADDR")) return [[variable, value.replace(INTERPOLATION, "127.0.0.1")]];
-    return value.search(INTERPOLATION) >= 0 || variable === "IBRL_NOTIFY_URL_FILE" ? [] : [[variable, value]];
+    return variable === "IBRL_NOTIFY_URL_FILE" ? [] : withoutVariables(variable, value).map((rest) => [variable, rest]);
   });
   const parsed = resolve(Object.fromEntries(known));
   parsePrice("--beacon-price", parsed.beaconPrice);
@@ -195,6 +197,19 @@ export function parseSettings(settings: Settings, files: Files) {
       );
   }
   return parsed;
+}
+
+/** Returns what can be checked of a setting before Nomad fills in its variables, or nothing. Throws SettingsError. */
+function withoutVariables(variable: string, value: string): string[] {
+  const spec = specOf(variable);
+  if (spec !== undefined && SELECTION_SETTINGS.has(spec.name) && value.includes("${"))
+    throw new SettingsError(
+      `--${spec.name}`,
+      `${JSON.stringify(value)} has a variable that was not expanded. Write out the namespace and the job`,
+    );
+  const parts = spec?.kind === "list" ? value.split(",") : [value];
+  const known = parts.filter((part) => part.search(INTERPOLATION) < 0);
+  return known.length === 0 ? [] : [known.join(",")];
 }
 
 /** The values are passed as flags, so that an error has the name that the operator has typed. */
