@@ -3,7 +3,9 @@ import * as json from "../../../base/json/json-fields.js";
 import { undefinedOnError } from "../../agent-error.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
 import { JOB_LIST, jobRead, readJob, type SendNomadCall } from "../call.js";
+import { type TemplateUse, templateUseOf } from "../calls/service-uses.js";
 import { jobNames } from "../job-name.js";
+import { readMoveKeys } from "../steering/move-keys.js";
 import { staticPortsOf } from "../steering/placement-rules.js";
 
 export interface PortUse {
@@ -20,6 +22,8 @@ export interface RegisteredJob {
   datacenters: readonly string[];
   /** The static ports of all groups. */
   ports: readonly number[];
+  /** Absent if the job is stopped or has finished. */
+  runningGroups?: readonly { templates: TemplateUse; mayRestart: boolean }[];
 }
 
 const MAX_CONCURRENT_READS = 8;
@@ -62,13 +66,21 @@ const portUse = json.object({
 
 const registeredJob = json.mapped(
   json.object({
+    job: json.at("", json.anyObject),
     NodePool: json.stringOrEmpty,
     Datacenters: json.arrayOrEmpty(json.string),
     TaskGroups: json.arrayOrEmpty(json.anyObject),
   }),
-  ({ NodePool, Datacenters, TaskGroups }) => ({
+  ({ job, NodePool, Datacenters, TaskGroups }) => ({
     pool: NodePool || "default",
     datacenters: Datacenters,
     ports: TaskGroups.flatMap(staticPortsOf),
+    ...(job["Stop"] !== true &&
+      job["Status"] !== "dead" && {
+        runningGroups: TaskGroups.filter(({ Count }) => Count !== 0).map((group) => ({
+          templates: templateUseOf(job, group),
+          mayRestart: readMoveKeys(job, group).mayRestart,
+        })),
+      }),
   }),
 );

@@ -1,27 +1,26 @@
-/** Decodes which services a job registers, and which services its templates list. */
+/** Decodes which services a job registers, and which services its templates look up. */
 import * as json from "../../../base/json/json-fields.js";
 import { flag } from "../../../base/fields.js";
+import { matchesWildcard } from "../../../base/text/wildcard.js";
+import { SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { stringMap, taskGroups } from "../decode.js";
-import { readMoveKeys } from "../steering/move-keys.js";
+import { ANY, type Lookup, lookupsIn } from "./template-lookups.js";
 
-interface ServiceName {
+/** What the templates of a group do, for as long as its allocations run. */
+export interface TemplateUse {
+  /** The lookups whose changing result restarts a task. */
+  restarting: readonly Lookup[];
+  /** True if a change restarts a task whose template comes from a file, which the job does not show. */
+  restartsOnFile: boolean;
+  /** True if a template looks up every service, whatever its `change_mode`. */
+  listsAllServices: boolean;
+  /** True if such a template might watch the sidecars' service. */
+  watchesBeacons: boolean;
+}
+
+export interface GroupService {
   name: string;
-  provider: "consul" | "nomad";
-}
-
-interface ServiceQuery extends Pick<ServiceName, "provider"> {
-  /** Undefined if the query is made for every service of the registry. */
-  name: string | undefined;
-  /** Empty if the query is for all instances. */
-  tag: string;
-}
-
-/** A query whose changing result restarts a task of this group. */
-export interface RestartingQuery extends ServiceQuery {
-  group: string;
-}
-
-export interface GroupService extends ServiceName {
+  provider: Lookup["provider"];
   tags: readonly string[];
   hasPort: boolean;
   hasCheck: boolean;
@@ -33,7 +32,7 @@ export interface GroupService extends ServiceName {
   shutdownDelayMs: number;
 }
 
-const provider = json.field((value): ServiceName["provider"] => (value === "nomad" ? "nomad" : "consul"));
+const provider = json.field((value): Lookup["provider"] => (value === "nomad" ? "nomad" : "consul"));
 const name = json.at("Name", json.stringOrEmpty);
 const meta = json.at("Meta", stringMap);
 const serviceFields = {
@@ -55,6 +54,7 @@ const levelFields = {
 };
 const template = json.object({
   text: json.at("EmbeddedTmpl", json.stringOrEmpty),
+  isFile: json.at("SourcePath", json.field(Boolean)),
   left: json.at("LeftDelim", json.textOrAbsent),
   right: json.at("RightDelim", json.textOrAbsent),
   restarts: json.at("ChangeMode", json.equals("restart")),
@@ -64,6 +64,7 @@ const taskFields = {
   ...levelFields,
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
+  env: json.at("Env", stringMap),
   isLeader: json.at("Leader", flag),
   templates: json.at("Templates", json.arrayOrEmpty(template)),
 };
@@ -76,7 +77,10 @@ const jobIdentity = json.object({
   namespace: json.at("Namespace", json.stringOrEmpty),
 });
 
-type Level = Pick<ReturnType<typeof jobIdentity.read>, "name" | "meta">;
+type Identity = ReturnType<typeof jobIdentity.read>;
+type Group = ReturnType<typeof taskGroup.read>;
+
+const VARIABLE = /\$\{([^{}]*)\}/g;
 
 /**
  * Nomad stops an allocation in this order: it deregisters the group's services, and waits for the group's delay. For each
@@ -92,34 +96,38 @@ export function servicesOfGroup(document: json.JsonObject, groupDocument: json.J
     ...group.services.map((service) => ({
       shutdownDelayMs: (group.delayNs + taskDelayNs) / 1e6,
       ...service,
-      name: interpolate(service.name, identity, group),
+      name: interpolate(service.name, variablesOf(identity, group)),
     })),
     ...group.tasks.flatMap((task) =>
       task.services.map((service) => ({
         task: task.name,
         shutdownDelayMs: task.delayNs / 1e6,
         ...service,
-        name: interpolate(service.name, identity, group, task),
+        name: interpolate(service.name, variablesOf(identity, group, task)),
       })),
     ),
   ];
 }
 
-/** Fills in the variables that have the same value in all allocations. A lower level's `meta` wins. */
-function interpolate(text: string, identity: ReturnType<typeof jobIdentity.read>, group: Level, task?: Level): string {
-  if (!text.includes("${")) return text;
+/** Returns the variables that have the same value in all allocations. A lower level's `meta` wins. */
+function variablesOf(identity: Identity, group: Group, task?: Group["tasks"][number]): ReadonlyMap<string, string> {
   const values = new Map([
-    ["JOB_ID", identity.id],
-    ["JOB_NAME", identity.name],
-    ["NAMESPACE", identity.namespace],
-    ["GROUP_NAME", group.name],
-    ["TASK_NAME", task?.name],
+    ["NOMAD_JOB_ID", identity.id],
+    ["NOMAD_JOB_NAME", identity.name],
+    ["NOMAD_NAMESPACE", identity.namespace],
+    ["NOMAD_GROUP_NAME", group.name],
   ]);
+  if (task !== undefined) values.set("NOMAD_TASK_NAME", task.name);
   for (const [key, value] of [...identity.meta, ...group.meta, ...(task?.meta ?? [])]) {
-    const variable = `META_${key.replace(/[^\w.]/g, "_")}`;
+    const variable = `NOMAD_META_${key.replace(/[^\w.]/g, "_")}`;
     values.set(variable, value).set(variable.toUpperCase(), value);
   }
-  return text.replace(/\$\{NOMAD_([\w.]+)\}/g, (whole, variable: string) => values.get(variable) ?? whole);
+  const env = [...(task?.env ?? [])].map(([key, value]) => [key, interpolate(value, values)] as const);
+  return new Map([...env, ...values]);
+}
+
+function interpolate(text: string, variables: ReadonlyMap<string, string>): string {
+  return text.replace(VARIABLE, (whole, variable: string) => variables.get(variable) ?? whole);
 }
 
 /** A main task that ends while another task, which might be its proxy, still takes requests. */
@@ -144,78 +152,55 @@ export function earlyEnds(document: json.JsonObject, groupName: string): EarlyEn
   );
 }
 
-/** A function of consul-template with a literal query. `nomadService` can take a count and a hash key first. */
-const SERVICE_CALL =
-  /(?<![\w.$])(service|connect|nomadService)\s+(?:\d+\s+(?:\([^()]*\)|[^\s()]+)\s+)?["`]([^"`\s]+)["`]/g;
-
-const STRING_LITERAL = /"(?:[^"\\]|\\.)*"|`[^`]*`/g;
-/** For each registry, the function that lists all of its services, and those that return the instances of one. */
-const REGISTRIES = [
-  { provider: "consul", list: "services", lookups: ["service", "connect"] },
-  { provider: "nomad", list: "nomadServices", lookups: ["nomadService"] },
-] as const;
-
-/** Returns the queries that restart a task of the job, except in the groups that accept this or have no allocations. */
-export function restartingQueries(document: json.JsonObject): RestartingQuery[] {
-  return taskGroups
-    .read(document)
-    .filter((group) => group["Count"] !== 0 && !readMoveKeys(document, group).mayRestart)
-    .flatMap(queriesOfGroup);
-}
-
-/** Returns one of the group's `services` whose changes restart the group's own tasks. */
-export function ownServiceThatRestarts(group: json.JsonObject, services: readonly GroupService[]): string | undefined {
-  const queries = queriesOfGroup(group);
-  return services.find((service) => queries.some((query) => canReturn(query, service)))?.name;
-}
-
-/** A template in a file or an artifact is not visible. */
-function queriesOfGroup(document: json.JsonObject): RestartingQuery[] {
-  const { name: group, tasks } = taskGroup.read(document);
-  return tasks
+/** It needs the text of the group's templates. */
+export function templateUseOf(document: json.JsonObject, groupDocument: json.JsonObject): TemplateUse {
+  const group = taskGroup.read(groupDocument);
+  const templates = group.tasks
     .filter(({ hook, isSidecar }) => isSidecar || (hook !== "prestart" && hook !== "poststop"))
-    .flatMap(({ templates }) => templates.filter(({ restarts, isRenderedOnce }) => restarts && !isRenderedOnce))
-    .map(actionsOf)
-    .flatMap((actions) => [...literalQueries(actions), ...queriesForAll(actions)])
-    .map((query) => ({ group, ...query }));
+    .flatMap((task) => {
+      const variables = variablesOf(jobIdentity.read(document), group, task);
+      const env = (variable: string) => variables.get(variable)?.replace(VARIABLE, ANY);
+      return task.templates.flatMap((one) => (one.isRenderedOnce ? [] : { ...one, lookups: lookupsIn(one, env) }));
+    });
+  const isForBeacons = (one: Lookup) => one.isForAll && one.provider === "consul" && one.tag === "";
+  return {
+    restarting: templates.flatMap(({ restarts, lookups }) => (restarts ? lookups : [])),
+    restartsOnFile: templates.some(({ restarts, isFile }) => restarts && isFile),
+    listsAllServices: templates.some(({ lookups }) => lookups.some(({ isForAll }) => isForAll)),
+    // A template that names the service does so to skip it.
+    watchesBeacons: templates.some(({ text, lookups }) => lookups.some(isForBeacons) && !text.includes(SERVICE_NAME)),
+  };
 }
 
-function literalQueries(actions: readonly string[]): ServiceQuery[] {
-  return actions
-    .flatMap((action) => [...action.matchAll(SERVICE_CALL)])
-    .map(([, call, query = ""]) => ({ provider: call === "nomadService" ? "nomad" : "consul", ...parseQuery(query) }));
+/** Returns the job without the text of its templates, which can be most of its size. One without templates is not copied. */
+export function withoutTemplates(document: json.JsonObject): json.JsonObject {
+  const tasksOf = json.property("Tasks", json.arrayOrEmpty(json.anyObject)).read;
+  const groups = taskGroups.read(document);
+  if (!groups.flatMap(tasksOf).some(({ Templates }) => Templates)) return document;
+  const TaskGroups = groups.map((group) => ({
+    ...group,
+    Tasks: tasksOf(group).map((task) => ({ ...task, Templates: null })),
+  }));
+  return { ...document, TaskGroups };
 }
 
-/** In a template that lists a registry's services, a computed name can be that of any of them. */
-function queriesForAll(actions: readonly string[]): ServiceQuery[] {
-  const code = actions.map((action) => action.replace(SERVICE_CALL, "").replace(STRING_LITERAL, "")).join(" ");
-  // A field begins with a dot and a variable with a dollar sign, so neither equals the name of a function.
-  const words = new Set(code.match(/[\w.$]+/g));
-  return REGISTRIES.filter(({ list, lookups }) => words.has(list) && lookups.some((one) => words.has(one))).map(
-    ({ provider }) => ({ provider, name: undefined, tag: "" }),
-  );
+/** Returns true if nothing in the job tells which service the lookup is for. */
+export function isUnknown(lookup: Lookup): boolean {
+  return lookup.name === ANY && !lookup.isForAll;
 }
 
-/** A query for a named datacenter counts too, because the job does not say in which Consul datacenter it runs. */
-export function canReturn(query: ServiceQuery, service: GroupService): boolean {
-  if ((query.name ?? service.name) !== service.name || query.provider !== service.provider) return false;
-  return (
-    query.tag === "" || service.hasTagOverride || service.tags.some((tag) => tag === query.tag || tag.includes("${"))
-  );
+/** A lookup in a named datacenter counts too, because the job does not say in which Consul datacenter it runs. */
+export function canReturn(lookup: Lookup, service: GroupService): boolean {
+  if (lookup.provider !== service.provider || !mayEqual(lookup.name, service.name)) return false;
+  return lookup.tag === "" || service.hasTagOverride || service.tags.some((tag) => mayEqual(lookup.tag, tag));
 }
 
-/** A query has the form `TAG.NAME?PARAMETERS@DATACENTER~NEAR|FILTER`, in which only the name is required. */
-function parseQuery(query: string) {
-  const tagged = query.replace(/[?@~|].*/, "");
-  const dot = tagged.lastIndexOf(".");
-  return { name: tagged.slice(dot + 1), tag: dot < 0 ? "" : tagged.slice(0, dot) };
-}
-
-/** Returns the text between the template's delimiters, without comments. */
-function actionsOf({ text, left = "{{", right = "}}" }: ReturnType<typeof template.read>): string[] {
-  return text
-    .split(left)
-    .slice(1)
-    .flatMap((rest) => rest.split(right, 1))
-    .filter((action) => !/^-?\s*\/\*/.test(action));
+/** Compares a pattern with a text that can still have Nomad's variables. Case is ignored, as in Consul. */
+function mayEqual(pattern: string, declared: string): boolean {
+  const [a, b] = [pattern.toLowerCase(), declared.replace(VARIABLE, ANY).toLowerCase()];
+  if (!a.includes(ANY) || !b.includes(ANY)) return matchesWildcard(a, b) || matchesWildcard(b, a);
+  // Two patterns have a text in common if their beginnings agree, and their ends do.
+  const startsLike = (one: string, other: string) => one.startsWith(other.slice(0, other.indexOf(ANY)));
+  const endsLike = (one: string, other: string) => one.endsWith(other.slice(other.lastIndexOf(ANY) + 1));
+  return (startsLike(a, b) || startsLike(b, a)) && (endsLike(a, b) || endsLike(b, a));
 }

@@ -27,7 +27,7 @@ import { planSender } from "../plan.js";
 
 export type NomadSteering = ReturnType<typeof steeringCalls>;
 
-type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document">;
+type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document" | "isAbridged">;
 
 export interface ListedJob extends JobRevision {
   /** True if --rebalance selects the job, and its own keys do not turn that off. */
@@ -69,6 +69,9 @@ export function steeringCalls(send: SendNomadCall) {
         });
     return send({ ...JOB_LIST, query: { meta: "true", namespace: "*", filter } }, decode, options);
   };
+  /** Nomad would take a job without its templates for an update of every allocation. */
+  const wholeDocument = async (job: PlannedJob, options?: NomadCallOptions) =>
+    job.isAbridged ? readJob(send, job, json.anyObject.read, options) : job.document;
   const planWith = (
     job: PlannedJob,
     TaskGroups: readonly json.JsonObject[],
@@ -138,20 +141,26 @@ export function steeringCalls(send: SendNomadCall) {
      * Plans the job with one more allocation of the group, as a dry run. Returns the reasons why that allocation would
      * not fit.
      */
-    planExtraAllocation: (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+    planExtraAllocation: async (job: PlannedJob, group: string, options?: NomadCallOptions): Promise<string[]> => {
+      const document = await wholeDocument(job, options);
       // A scaling policy's maximum would make Nomad refuse the higher count.
       const TaskGroups = taskGroups
-        .read(job.document)
+        .read(document)
         .map((one) => (one["Name"] === group ? { ...one, Count: groupCount.read(one) + 1, Scaling: null } : one));
-      return planWith(job, TaskGroups, group, options);
+      return planWith({ ...job, document }, TaskGroups, group, options);
     },
     /**
      * Works like planExtraAllocation(), but for several allocations, each on another of the given clients. A plan does not say
      * where it would place an allocation, so this one has an extra group that is constrained to those clients. The
      * caller must check `distinct_property`, for which the plan would count the wrong allocations.
      */
-    planAllocations: (job: PlannedJob, { group, count, clientIds }: ExtraAllocations, options?: NomadCallOptions) => {
-      const groups = taskGroups.read(job.document);
+    planAllocations: async (
+      job: PlannedJob,
+      { group, count, clientIds }: ExtraAllocations,
+      options?: NomadCallOptions,
+    ) => {
+      const whole = await wholeDocument(job, options);
+      const groups = taskGroups.read(whole);
       const original = groups.find(({ Name }) => Name === group) ?? {};
       const keptOf = (level: json.JsonObject) => constraints.read(level).filter((one) => !isDistinctProperty(one));
       const Constraints = [
@@ -162,7 +171,7 @@ export function steeringCalls(send: SendNomadCall) {
         ...keptOf(original),
       ];
       const extra = { ...original, Name: `${group}-ibrl-plan`, Count: count, Scaling: null, Constraints };
-      const document = { ...job.document, Constraints: keptOf(job.document) };
+      const document = { ...whole, Constraints: keptOf(whole) };
       return planWith({ ...job, document }, [...groups, extra], extra.Name, options);
     },
     /** Stops an allocation, for which Nomad then places a replacement. */

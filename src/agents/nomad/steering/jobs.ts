@@ -1,13 +1,21 @@
 /** Decodes what a job's specification says about moving its allocations. */
 import * as json from "../../../base/json/json-fields.js";
 import { flag } from "../../../base/fields.js";
-import { ownServiceThatRestarts, servicesOfGroup } from "../calls/service-uses.js";
+import {
+  canReturn,
+  type GroupService,
+  isUnknown,
+  servicesOfGroup,
+  templateUseOf,
+  withoutTemplates,
+} from "../calls/service-uses.js";
 import { taskGroups } from "../decode.js";
 import { type JobName, jobNameFields } from "../job-name.js";
 import { writableMountsOf } from "./driver-mounts.js";
 import { decodeHealthRules } from "./health.js";
 import { readMoveKeys } from "./move-keys.js";
 import { decodePlacementRules } from "./placement-rules.js";
+import { doubtAbout } from "./stateless.js";
 
 export type MovableGroup = ReturnType<typeof decodeGroup>;
 export type MovableJob = ReturnType<typeof decodeMovableJob>;
@@ -53,8 +61,11 @@ const movableJob = json.object({
 
 export function decodeMovableJob(value: unknown) {
   const document = json.anyObject.read(value);
+  const abridged = withoutTemplates(document);
   return {
-    document,
+    /** The job as Nomad has it, but without templates, because the leader and the web UI keep every job. */
+    document: abridged,
+    ...(abridged !== document && { isAbridged: true }),
     ...readMoveKeys(document),
     ...movableJob.read(document),
     /** A periodic or parameterized job has no allocations of its own, but launches other jobs. */
@@ -131,6 +142,9 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
     taskGroup.read(group);
   const { hasNoAttempts, isUnlimited } = reschedulePolicy.read(group);
   const services = servicesOfGroup(job, group);
+  const templates = templateUseOf(job, group);
+  const isLookedUp = (service: GroupService) =>
+    templates.restarting.some((lookup) => !isUnknown(lookup) && canReturn(lookup, service));
   // A task can write to a volume that no task mounts, if its driver does not isolate the file system.
   const isOnlyRead = (name: string) => {
     const ofVolume = mounts.flat().filter((mount) => mount.volume === name);
@@ -142,9 +156,12 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
     maxCount,
     ...readMoveKeys(job, group),
     services,
+    templates,
+    /** Undefined if the group looks like a stateless web service. */
+    doubt: doubtAbout(group, job),
     needs: resourcesOf(group),
     /** A service of the group whose changes restart the group's own tasks. */
-    restartingService: ownServiceThatRestarts(group, services),
+    restartingService: services.find(isLookedUp)?.name,
     /** True if Nomad replaces an allocation that has failed. */
     isRescheduled: isUnlimited || !hasNoAttempts,
     /** True if Nomad does not replace an allocation whose client has lost contact, so that two copies never run. */

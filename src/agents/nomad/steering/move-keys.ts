@@ -1,6 +1,7 @@
 /** Reads the `meta` keys with which a job permits and restricts moves. */
 import { stringMap } from "../decode.js";
 import * as json from "../../../base/json/json-fields.js";
+import type { Doubt } from "./stateless.js";
 
 /** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";
@@ -22,16 +23,13 @@ export const MAY_RESTART_META_KEY = "ibrl_may_restart";
 export type MoveMode = "true" | typeof DRY_RUN;
 
 /** What the owner's selection (selection.ts) says about a job or a group, whatever their own keys say. */
-export type SelectionVerdict = (typeof SELECTION_VERDICTS)[number];
-export const SELECTION_VERDICTS = [
-  "selected",
-  "unmatched", // No entry of --rebalance matches the job.
-  "excepted", // An entry of --rebalance-except does.
-  "ibrl-job", // The job is one of the install's, or a spawned workload.
-  "policy-target", // A service of the group is a policy's target.
-  "static-port", // Only a namespace or a wildcard matches the job, and the group has a static port.
-  "no-check", // Only a namespace or a wildcard matches the job, and the group has no health check.
-] as const;
+export type SelectionVerdict =
+  | "selected"
+  | "unmatched" // No entry of --rebalance matches the job.
+  | "excepted" // An entry of --rebalance-except does.
+  | "ibrl-job" // The job is one of the install's, or a spawned workload.
+  | "policy-target" // A service of the group is a policy's target.
+  | Doubt; // Only a namespace or a wildcard matches the job, and the group does not look like a stateless web service.
 
 /** Nomad's filter for the jobs that might follow the ranks or be rebalanced. */
 export const HAS_MOVE_MODE = `"${FOLLOW_META_KEY}" in Meta or "${REBALANCE_META_KEY}" in Meta`;

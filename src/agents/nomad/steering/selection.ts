@@ -10,7 +10,7 @@ import { JOB_PREFIX } from "../job-meta.js";
 import type { JobName } from "../job-name.js";
 import type { MovableGroup, MovableJob } from "./jobs.js";
 import { HAS_MOVE_MODE, readMoveKeys, type SelectionVerdict } from "./move-keys.js";
-import { staticPortsOf } from "./placement-rules.js";
+import type { Doubt } from "./stateless.js";
 
 /** A job's ID can contain slashes, but no white space. */
 export const SELECTION_ENTRY_RULE = /^[A-Za-z0-9*-]{1,128}(\/[^\s,]+)?$/;
@@ -77,7 +77,7 @@ export function withSelection(job: MovableJob, selection: Selection): MovableJob
   const documents = taskGroups.read(job.document);
   const groups = [...job.groups].map(([name, group]) => {
     const document = documents.find(({ Name }) => Name === name) ?? {};
-    const skipped = verdict === "selected" ? reasonToSkip(group, document, selection, isNamed) : undefined;
+    const skipped = verdict === "selected" ? reasonToSkip(group, selection, isNamed) : undefined;
     return [name, { ...group, ...readMoveKeys(job.document, document, skipped ?? verdict) }] as const;
   });
   return { ...job, ...readMoveKeys(job.document, {}, verdict), groups: new Map(groups) };
@@ -85,8 +85,7 @@ export function withSelection(job: MovableJob, selection: Selection): MovableJob
 
 /** The job's owner has not been asked, so the group must show that it tolerates a move. */
 function reasonToSkip(
-  { services, hasRebalanceKey }: MovableGroup,
-  document: json.JsonObject,
+  { services, hasRebalanceKey, doubt }: MovableGroup,
   { targetServices }: Selection,
   isNamed: boolean,
 ): SelectionVerdict | undefined {
@@ -94,21 +93,38 @@ function reasonToSkip(
   // Consul ignores the case of a service's name.
   const targets = new Set(targetServices.map((name) => name.toLowerCase()));
   if (services.some(({ name }) => targets.has(name.toLowerCase()))) return "policy-target";
-  if (isNamed) return undefined;
-  // Callers of a static port often have the client's address in their configuration.
-  if (staticPortsOf(document).length > 0) return "static-port";
-  return services.some(({ hasCheck }) => hasCheck) ? undefined : "no-check";
+  return isNamed ? undefined : doubt;
 }
 
-/** Says why the selection leaves a group out, and what would change that. */
-export function notSelectedText(verdict: Exclude<SelectionVerdict, "selected">, { namespace, jobId }: JobName): string {
-  const byName = `To select it anyway, add the job's exact name, ${namespace}/${jobId}, to --rebalance.`;
-  return {
-    unmatched: "The job is not selected by --rebalance.",
-    excepted: "The job is excluded by --rebalance-except.",
-    "ibrl-job": "--rebalance never selects IBRL's own jobs or spawned workloads.",
-    "policy-target": "--rebalance skips the group, because its service is the target of a policy.",
-    "static-port": `--rebalance skips the group, because it has a static port, which callers may reach at a fixed address. ${byName}`,
-    "no-check": `--rebalance skips the group, because it has no health check. A group without a service needs none if you add the job's exact name, ${namespace}/${jobId}, to --rebalance.`,
-  }[verdict];
+/** Every advice to name a job comes with this sentence. */
+export const LOSS_TEXT = "A move loses an allocation's memory, files and running work, as a drain does.";
+
+const DOUBT_TEXTS: Readonly<Record<Doubt, string>> = {
+  "data-store": "it runs the image or the command of a database, a queue or a cache. A replacement would start empty.",
+  "data-directory": "it uses the allocation's data directory, which would be empty in a replacement.",
+  "alloc-index": "it uses NOMAD_ALLOC_INDEX, so each allocation may have its own role or data.",
+  "large-disk": "it asks for more than the default ephemeral disk, and so probably keeps files.",
+  "long-kill-timeout": "its kill_timeout is above a minute, so it probably does long work.",
+  "static-port": "it has a static port, which callers may reach at a fixed address.",
+  "no-check": "it has no health check. Add an HTTP or gRPC check. Only a group without a service can move without any.",
+  "no-web-check": "it has no HTTP or gRPC check, and so may not be a web service. If it is one, add such a check.",
+  "unpinned-image":
+    "an image has the tag latest or no tag, so a replacement could run a newer version. Give the image a fixed tag.",
+};
+
+const NEVER_SELECTED_TEXTS: ReadonlyMap<string, string> = new Map([
+  ["ibrl-job", "--rebalance never selects IBRL's own jobs or spawned workloads."],
+  ["policy-target", "--rebalance skips the group, because its service is the target of a policy."],
+]);
+
+/**
+ * Says why the selection skips a group that it matches, and what would change that. Without `job`, the text quotes no job
+ * file. Returns undefined for any other verdict.
+ */
+export function skipText(verdict: string, job?: JobName): string | undefined {
+  if (!Object.hasOwn(DOUBT_TEXTS, verdict)) return NEVER_SELECTED_TEXTS.get(verdict);
+  return (
+    `--rebalance skips the group, because ${DOUBT_TEXTS[verdict as Doubt]} ${LOSS_TEXT} If its owner accepts that, ` +
+    `add the job's exact name${job ? `, ${job.namespace}/${job.jobId},` : ""} to --rebalance.`
+  );
 }

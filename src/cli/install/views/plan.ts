@@ -19,6 +19,7 @@ import { newClientLines, obstacleLines } from "./new-clients.js";
 import { rebalancingAccessLines, rebalancingLines, type RebalancingPreview } from "./rebalancing.js";
 import { interfaceRisks, otherRisks, portRisks, tokenRisks, updateRisks } from "./risks.js";
 import { sectionsText } from "./sections.js";
+import { templateLines } from "./templates.js";
 
 export interface PlanDetails {
   /** Says for each job whether submitting it would change anything. */
@@ -63,6 +64,7 @@ function planSections(plan: Plan, details: PlanDetails) {
     Time: timeLines(plan, workOf(plan, details)),
     Settings: [...settingLines(plan, details), ...zoneLines(plan)],
     Rebalance: rebalancingLines(plan, details.rebalancing),
+    Templates: templateLines(plan),
     TLS: certificateLines(plan, details),
     Access: [...(details.changesAccess ? accessLines(plan) : ifNew(accessLines)), ...unservedLines(plan)],
     Risks: [

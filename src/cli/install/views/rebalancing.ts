@@ -1,7 +1,7 @@
 /** Words what --rebalance means for a cluster, in the plan of `hypercore install`. */
 import { NEVER_MARKED_SERVICES } from "../../../agents/consul/marks.js";
 import { NOMAD_SINCE } from "../../../agents/nomad/admin/versions.js";
-import { matchesEntry, selectJob } from "../../../agents/nomad/steering/selection.js";
+import { LOSS_TEXT, matchesEntry, selectJob } from "../../../agents/nomad/steering/selection.js";
 import { listText } from "../../../base/text/figure-text.js";
 import type { RankedGroup, RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { placesText, reasonWords } from "../../../features/steering/explain/row/words.js";
@@ -33,6 +33,7 @@ export function rebalancingLines({ selection }: Plan, preview: RebalancingPrevie
   const count = pluralize(selected.length, "job");
   return [
     selection.include.length > 0 && `${count} ${selected.length === 1 ? "is" : "are"} selected. No job is changed.`,
+    selection.include.length > 0 && LOSS_TEXT,
     ...(selected.length > 0 ? [moveLine(groupsOf(selected))] : []),
     ...obstacleLines(groupsOf(matched)),
     unmatched.length > 0 && `No service job matches ${listText(unmatched)}.`,
@@ -55,7 +56,7 @@ function moveLine(groups: readonly NamedGroup[]): string {
 }
 
 /** Leaves out the groups of one, which have nothing to even out. */
-function obstacleLines(all: readonly NamedGroup[]): string[] {
+function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
   const groups = all.filter(({ count = 0 }) => count > 1);
   const skipped = groups.flatMap(({ label, rebalancing }) =>
     rebalancing?.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
@@ -69,6 +70,9 @@ function obstacleLines(all: readonly NamedGroup[]): string[] {
     .map(({ name, code }) => ({ name, reason: reasonWords(code) }));
   return [
     ...byReason(skipped).map(([reason, names]) => `Not selected (${reason}): ${names}.`),
+    skipped.length > 0 &&
+      "A namespace or a wildcard selects only what looks like a stateless web service. " +
+        "After the install, `hypercore cluster explain JOB` has the details.",
     ...byReason(others).map(([reason, names]) => `Cannot move (${reason}): ${names}.`),
     ...byTemplate.map(({ name, obstacle }) => `${name} cannot move. ${obstacle}`),
   ];

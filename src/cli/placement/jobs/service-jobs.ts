@@ -34,7 +34,7 @@ export async function readServiceJobs(
     { namespace },
     (_, document) => {
       const job = decodeMovableJob(document);
-      dependents.remember(job, document);
+      dependents.remember(job, job);
       if (isShown(job)) listed.push(job);
     },
     (name, error) => refused.push({ label: jobText(name), error }),

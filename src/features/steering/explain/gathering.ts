@@ -1,4 +1,5 @@
 /** Says which allocations a spread keeps far from the target, and whether a group is gathered or uneven. It is pure. */
+import { LOSS_TEXT } from "../../../agents/nomad/steering/selection.js";
 import type { Decision } from "../../../policy/decide.js";
 import type { Unevenness } from "../planner/rebalance/unevenness.js";
 import { surplusSide } from "../planner/jobs/rendered-blocks.js";
@@ -72,7 +73,7 @@ export function reasonToStayUneven({ rebalancing }: RankedGroup): Reason | undef
 }
 
 export function selectionAdvice(job: string): string {
-  return `To let IBRL even the group out, add ${job} to --rebalance of \`hypercore install\`.`;
+  return `To let IBRL even the group out, add ${job} to --rebalance of \`hypercore install\`. ${LOSS_TEXT}`;
 }
 
 /** Returns the cause and the remedy, if only a change of the job file or of the clients would even the group out. */

@@ -7,7 +7,7 @@ import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../../agents/nomad/steering/clients.js";
 import type { DeployingGroups } from "../../../agents/nomad/steering/health.js";
 import { hasMoveMode } from "../../../agents/nomad/steering/move-keys.js";
-import { isIbrlJob, notSelectedText, type Selection, withSelection } from "../../../agents/nomad/steering/selection.js";
+import { isIbrlJob, type Selection, skipText, withSelection } from "../../../agents/nomad/steering/selection.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import { type NodeRequirement, requirementsByGroup } from "../../../agents/nomad/node-filters.js";
@@ -128,7 +128,7 @@ export class RankedJobReader {
       const risks = mayMove ? await this.#risks({ job, allocations: live, deploying }, groupName, group) : [];
       // Advice on how a group may move is premature while Nomad cannot place it.
       const unplaced = deploying.unplaced.includes(groupName) ? risks[0] : undefined;
-      const obstacle = unplaced ?? reasonNotToFollow(job, group, mayMark) ?? risks[0];
+      const obstacle = unplaced ?? reasonNotToFollow(job, group, mayMark) ?? risks.find(holdsUrgentMoves);
       // Selecting the job would give the leader the right to mark.
       const againstRebalancing = unplaced ?? reasonNotToRebalance(job, group, mayMark || !mayMove) ?? risks[0];
       const named = hasOptedIn && policies.length > 0 ? obstacle : againstRebalancing;
@@ -268,6 +268,10 @@ export class RankedJobReader {
   }
 }
 
+function holdsUrgentMoves({ code }: GroupObstacle): boolean {
+  return code !== "unknown-lookup";
+}
+
 function wantsMoves(group: MovableGroup): boolean {
   return group.followsRanks || group.isDryRun || rebalanceModeOf(group) !== undefined;
 }
@@ -276,13 +280,13 @@ function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObst
   const { hasRebalanceKey } = group;
   const selection = isIbrlJob(job) ? "ibrl-job" : group.selection;
   const isAsked = hasRebalanceKey || selection === "selected" || selection === "excepted";
-  const isSkipped = !isAsked && selection !== "unmatched";
+  const text = isAsked ? undefined : skipText(selection, job);
   return {
     hasKey: hasRebalanceKey,
     isTurnedOff: isAsked && !hasMoveMode(group),
     ...omitUndefined({
       mode: rebalanceModeOf(group),
-      skipped: isSkipped ? { code: selection, text: notSelectedText(selection, job) } : undefined,
+      skipped: text === undefined ? undefined : { code: selection, text },
       obstacle: obstacle && stayText(obstacle, Date.now()),
       obstacleCode: obstacle?.code,
     }),

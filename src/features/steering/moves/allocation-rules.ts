@@ -13,6 +13,8 @@ export const DEFAULT_MIN_HEALTHY = 2;
 export interface ProposedStop {
   allocation: GroupAllocation;
   isOnFaultyNode: boolean;
+  /** True if the move's goal is not urgent. */
+  isOptional?: boolean;
   /** The group's other allocations on these clients do not count as healthy. */
   avoided: ReadonlySet<string>;
   minHealthyOthers: number;

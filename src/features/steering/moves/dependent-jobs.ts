@@ -1,11 +1,11 @@
 /** Finds the jobs and groups that a move would restart, because one of their templates lists the moving group's service. */
 import { isSingleItemError, NomadError } from "../../../agents/nomad/api.js";
-import { canReturn, type RestartingQuery, restartingQueries } from "../../../agents/nomad/calls/service-uses.js";
+import { canReturn, type GroupService, isUnknown } from "../../../agents/nomad/calls/service-uses.js";
+import type { Lookup } from "../../../agents/nomad/calls/template-lookups.js";
 import { jobKey, type JobName, toJobName } from "../../../agents/nomad/job-name.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
-import type { JobRevision, MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { JobRevision, MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { forEachConcurrently } from "../../../base/for-each-concurrently.js";
-import type { JsonObject } from "../../../base/json/json-fields.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { retainJobs } from "./job-turns.js";
 import { jobText } from "./move-step.js";
@@ -19,7 +19,8 @@ export interface DependentJobsDeps {
 }
 
 interface KnownJob extends JobRevision {
-  queries: readonly RestartingQuery[];
+  lookups: readonly Lookup[];
+  listsAllServices: boolean;
 }
 
 /** The questions within this time share one list of the jobs. */
@@ -36,29 +37,64 @@ export class DependentJobs {
   constructor(private readonly deps: DependentJobsDeps) {}
 
   /** Takes note of a job that the caller has read anyway. */
-  remember(revision: JobRevision, document: JsonObject): void {
-    const { modifyIndex } = revision;
-    this.#byKey.set(jobKey(revision), { modifyIndex, queries: restartingQueries(document), ...toJobName(revision) });
+  remember(revision: JobRevision, job: MovableJob): void {
+    const groups = [...job.groups.values()];
+    this.#byKey.set(jobKey(revision), {
+      modifyIndex: revision.modifyIndex,
+      lookups: groups.flatMap(unwantedRestarts),
+      listsAllServices: groups.some(({ count, templates }) => count > 0 && templates.listsAllServices),
+      ...toJobName(revision),
+    });
   }
 
-  /** Returns a reason for each of the group's services that a template lists. Rejects with NomadError. */
+  /**
+   * Returns a reason for each of the group's services that a template looks up, and last one for the lookups whose name is
+   * unknown. Rejects with NomadError.
+   */
   async obstacles(job: MovableJob, groupName: string, signal?: AbortSignal): Promise<GroupObstacle[]> {
-    const services = job.groups.get(groupName)?.services ?? [];
-    if (services.length === 0) return [];
+    const moving = job.groups.get(groupName);
+    if (moving === undefined || moving.services.length === 0) return [];
+    const others = (await this.#knownJobs(signal)).filter(
+      (one) => one.lookups.length > 0 && jobKey(one) !== jobKey(job),
+    );
+    const restartedBy = (services: readonly GroupService[], counts: (lookup: Lookup) => boolean) => {
+      // Nomad's registry has separate services in each namespace.
+      const isRestarted = ({ namespace }: JobName, lookups: readonly Lookup[]) =>
+        lookups.some(
+          (lookup) =>
+            counts(lookup) &&
+            (lookup.provider === "consul" || namespace === job.namespace) &&
+            services.some((service) => canReturn(lookup, service)),
+        );
+      const jobs = others.filter((one) => isRestarted(one, one.lookups)).map(jobText);
+      // A known lookup in the group itself is a reason of its own (`restarts-itself`), and a group of one has no siblings.
+      const lookupsOf = (group: MovableGroup) =>
+        unwantedRestarts(group).filter((lookup) => group !== moving || (isUnknown(lookup) && group.count > 1));
+      const groups = [...job.groups].flatMap(([name, group]) => (isRestarted(job, lookupsOf(group)) ? name : []));
+      return jobs.length + groups.length === 0 ? [] : [{ jobs: jobs.sort(), groups }];
+    };
+    return [
+      ...moving.services.flatMap((service) =>
+        restartedBy([service], (lookup) => !isUnknown(lookup)).map(
+          (restarted) => ({ code: "restarts-others", service: service.name, ...restarted }) as const,
+        ),
+      ),
+      ...restartedBy(moving.services, isUnknown).map(
+        (restarted) => ({ code: "unknown-lookup", ...restarted }) as const,
+      ),
+    ];
+  }
+
+  /** Returns the first by name of the jobs that have a template over all services. Rejects with NomadError. */
+  async jobListingAllServices(signal?: AbortSignal): Promise<string | undefined> {
+    const jobs = (await this.#knownJobs(signal)).filter(({ listsAllServices }) => listsAllServices);
+    return jobs.map(jobText).sort()[0];
+  }
+
+  async #knownJobs(signal: AbortSignal | undefined): Promise<KnownJob[]> {
     if (this.deps.clock.monoMs() - this.#updatedAtMs >= LIST_TTL_MS)
       await (this.#updating ??= this.#update(signal).finally(() => (this.#updating = undefined)));
-    // The group's own templates are a reason of their own (`restarts-itself`).
-    const inOwnJob = restartingQueries(job.document).filter(({ group }) => group !== groupName);
-    const others = [...this.#byKey.values()].filter((one) => jobKey(one) !== jobKey(job));
-    return services.flatMap((service) => {
-      const lists = (query: RestartingQuery) => canReturn(query, service);
-      // Nomad's registry has separate services in each namespace.
-      const sees = ({ namespace }: JobName) => service.provider === "consul" || namespace === job.namespace;
-      const jobs = others.filter((one) => sees(one) && one.queries.some(lists)).map(jobText);
-      const groups = [...new Set(inOwnJob.filter(lists).map(({ group }) => group))];
-      if (jobs.length + groups.length === 0) return [];
-      return { code: "restarts-others", service: service.name, jobs: jobs.sort(), groups };
-    });
+    return [...this.#byKey.values()];
   }
 
   async #update(signal: AbortSignal | undefined): Promise<void> {
@@ -73,7 +109,7 @@ export class DependentJobs {
       MAX_CONCURRENT_READS,
       async (revision) => {
         try {
-          this.remember(revision, (await nomad.job(revision, { signal })).document);
+          this.remember(revision, await nomad.job(revision, { signal }));
         } catch (error) {
           // One job that cannot be read must not stop the moves of all others.
           if (!concernsOneJob(error)) throw error;
@@ -85,6 +121,10 @@ export class DependentJobs {
     );
     this.#updatedAtMs = clock.monoMs();
   }
+}
+
+function unwantedRestarts({ count, mayRestart, templates }: MovableGroup): readonly Lookup[] {
+  return count === 0 || mayRestart ? [] : templates.restarting;
 }
 
 function concernsOneJob(error: unknown): error is NomadError {

@@ -18,6 +18,15 @@ import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } f
 import { CALLER_NOTICE_MS } from "./marks/mark-rules.js";
 
 const MAX_NAMED_JOBS = 5;
+export const TEMPLATE_ADVICE =
+  'Give that template change_mode = "signal" with a change_signal. To accept the restarts instead, ' +
+  `add ${MAY_RESTART_META_KEY} = "true" to the meta of the job or group that has the template.`;
+
+/** The other jobs, and the groups of the moving job, that a template would restart. */
+interface Restarted {
+  jobs: readonly string[];
+  groups: readonly string[];
+}
 
 const REASONS = {
   /** The job file keeps all allocations of the group in place. */
@@ -33,7 +42,11 @@ const REASONS = {
     "restarts-itself": ({ service }: { service: string }) =>
       `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
       'IBRL therefore moves them only if their node is faulty. Give that template change_mode = "signal" with a change_signal, or "noop".',
-    "restarts-others": restartsOthersText,
+    "restarts-others": (listing: Restarted & { service: string }) =>
+      `A move would restart ${restartedText(listing)}, because a template there lists the service "${listing.service}". ${TEMPLATE_ADVICE}`,
+    "unknown-lookup": (listing: Restarted) =>
+      `A move might restart ${restartedText(listing)}, because a template there looks up a service whose name the job does not show. ` +
+      `Only urgent moves go ahead. ${TEMPLATE_ADVICE}`,
     "no-check": () =>
       "None of the group's services has a check, so a replacement would get requests before it is ready. " +
       "Add a check to the service that takes the requests.",
@@ -143,6 +156,9 @@ const REASONS = {
     "clients-held": () =>
       "Nomad would choose the replacement's node by outdated ranks, which IBRL cannot correct while a job's update is stuck. " +
       "`hypercore cluster faults` names that job once this has lasted a few minutes.",
+    "template-settling": ({ job, spacingS }: { job: string; spacingS: number }) =>
+      `Optional moves begin ${spacingS} s apart, because a template of the job ${job} looks up all services, ` +
+      "and Nomad renders it only while none of them changes.",
     "other-moves-first": () => "Rebalancing waits for the moves off faulty nodes and toward better ranks.",
     draining: ({ node, untilMs }: { node: string; untilMs?: number }, nowMs) =>
       untilMs === undefined
@@ -241,17 +257,12 @@ export function failedCallText(call: { namespace: string; error: string; permiss
   );
 }
 
-function restartsOthersText(listing: { service: string; jobs: readonly string[]; groups: readonly string[] }): string {
+function restartedText({ jobs, groups }: Restarted): string {
   const named = (kind: string, names: readonly string[]) => {
     const list = firstNamesText({ count: names.length, first: names.slice(0, MAX_NAMED_JOBS) });
     return names.length === 0 ? [] : `the ${kind}${names.length === 1 ? "" : "s"} ${list}`;
   };
-  const restarted = [named("job", listing.jobs), named("group", listing.groups)].flat().join(", and ");
-  return (
-    `A move would restart ${restarted}, because a template there lists the service "${listing.service}". ` +
-    'Give that template change_mode = "signal" with a change_signal. To accept the restarts instead, ' +
-    `add ${MAY_RESTART_META_KEY} = "true" to the meta of the job or group that has the template.`
-  );
+  return [named("job", jobs), named("group", groups)].flat().join(", and ");
 }
 
 /** The sentence names the nodes, because the leader has asked Nomad only about those. */

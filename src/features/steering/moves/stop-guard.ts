@@ -91,7 +91,8 @@ export class StopGuard {
   /** Returns a reason if the stop would restart other jobs or groups. Rejects with NomadError. */
   async reasonInRestarts(stop: ProposedStop, signal: AbortSignal): Promise<StayReason | undefined> {
     if (stop.isOnFaultyNode) return undefined;
-    return (await this.deps.dependents.obstacles(this.job, stop.allocation.group, signal))[0];
+    const reasons = await this.deps.dependents.obstacles(this.job, stop.allocation.group, signal);
+    return reasons.find(({ code }) => stop.isOptional || code !== "unknown-lookup");
   }
 
   /**

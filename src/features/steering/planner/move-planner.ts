@@ -11,6 +11,7 @@ import { type SafeStop, StopGuard, type StopGuardDeps } from "../moves/stop-guar
 import { JobTurns } from "../moves/job-turns.js";
 import type { MoveJudge, Placed } from "../moves/move-tracker.js";
 import { MoveLimit } from "../moves/move-limit.js";
+import { MoveSpacing, type MoveSpacingDeps } from "../moves/move-spacing.js";
 import type { AllocationMove, Attempt, DryRunRecord, Following, Ledger, StoredMove } from "../ledger.js";
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import type { Round } from "../round/round.js";
@@ -53,7 +54,8 @@ export interface MovePlannerDeps
     Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
-  marker: { readonly mayMark: boolean };
+  marker: MoveSpacingDeps["marker"] & { readonly mayMark: boolean };
+  dependents: StopGuardDeps["dependents"] & MoveSpacingDeps["dependents"];
   /** Returns the clients with the ranks that Nomad's servers show, or undefined while the view is stale. */
   ranks: () => readonly RankedClient[] | undefined;
   scopeOf: (policy: string) => RankScope;
@@ -91,6 +93,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   readonly #rebalancer: Rebalancer;
   readonly #resting: RestingJobs;
   readonly #room: Room;
+  readonly #spacing: MoveSpacing;
   readonly #jobClients = new JobClients();
   readonly #jobs: MovableJobs;
   /** What the last search has seen. */
@@ -107,6 +110,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#rebalancer = new Rebalancer(deps, this.#health, this.#waits);
     this.#resting = new RestingJobs(deps.clock);
     this.#room = new Room(deps);
+    this.#spacing = new MoveSpacing(deps);
   }
 
   /** Pauses all waits until the next search, because the time in which the ranks were not observed must not count. */
@@ -278,6 +282,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       // The job has no further check until the replacement is healthy, so earlier reasons would become outdated.
       for (const later of waits.slice(index + 1)) later.reason = { code: "queued" };
       search.attempts = withAttempt({ candidate, observed, targets: verdict.targets, attempts: search.attempts });
+      this.#spacing.note(move.allocationId);
       return { move, stop: verdict };
     }
     if (this.#waits.of(name).every(({ reason }) => isInJobFile(reason)))
@@ -326,7 +331,10 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       wait,
       candidate,
       targets,
-      stop: proposedStop(candidate, search.avoided, this.deps.marker),
+      stop: {
+        ...proposedStop(candidate, search.avoided, this.deps.marker),
+        isOptional: isOptional(candidate.goal.name),
+      },
       limit: this.limit.value,
       isPaused: pause.isPaused,
       areWritesBehind: areWritesBehind(),
@@ -334,6 +342,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       health: this.#health,
       rebalancer: this.#rebalancer,
       room: this.#room,
+      spacing: this.#spacing,
       delays,
       monoMs: clock.monoMs(),
       ...check,

@@ -7,6 +7,7 @@ import type { AllocationMove, Attempt, DryRunRecord, Ledger } from "../ledger.js
 import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { MIN_LIMIT } from "../moves/move-limit.js";
 import { isOverdue } from "../moves/move-progress.js";
+import type { MoveSpacing } from "../moves/move-spacing.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { SafeStop, StopGuard } from "../moves/stop-guard.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
@@ -43,6 +44,7 @@ export interface Proposal extends Timing {
   guard: StopGuard;
   rebalancer: Rebalancer;
   room: Room;
+  spacing: MoveSpacing;
   /** Allocations of one group with the same targets share the reason why there is too little room. */
   plans: Map<string, StayReason | undefined>;
   datacenter: string;
@@ -67,6 +69,9 @@ const RULES: readonly Rule[] = [
   reasonToAwaitReplacements,
   // This can last for months, and must not cost a plan in each check.
   ({ guard, stop, signal }) => guard.reasonInRestarts(stop, signal),
+  // A group without services changes nothing that a template watches.
+  ({ spacing, candidate: { group }, stop, signal }) =>
+    group.services.length === 0 ? undefined : spacing.reasonToWait(stop, signal),
   reasonForNoRoom,
 ];
 

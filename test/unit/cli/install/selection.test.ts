@@ -1,4 +1,5 @@
 import { NEVER_MARKED_SERVICES } from "../../../../src/agents/consul/marks.js";
+import { LOSS_TEXT } from "../../../../src/agents/nomad/steering/selection.js";
 import type { RankedGroup, RankedJob } from "../../../../src/features/steering/explain/ranked-job.js";
 import { client, installed, onNomad, planned } from "../../../harness/install-plans.js";
 
@@ -98,6 +99,19 @@ describe("planInstall with --rebalance: the setting", () => {
     expect(planned({}, { ...SHOP, hasPlacement: false }).refusals).toContain("--rebalance needs the controllers");
   });
 
+  test.each([
+    ["rebalance", "shop,${TEAM}"],
+    ["rebalance-except", "shop/db,shop/${JOB}"],
+    ["rebalance-except", "shop/${JOB:-db}"],
+  ])("--%s refuses the variable in %s", (flag, value) => {
+    expect(() => planned({}, { set: { [flag]: value } })).toThrow("has a variable that was not expanded");
+  });
+
+  test("another list is checked apart from its entries with a variable", () => {
+    expect(planned({}, { set: { capability: "${meta.kind},gpu" } }).parsed.capabilities).toEqual(["gpu"]);
+    expect(() => planned({}, { set: { capability: "${meta.kind},g p u" } })).toThrow("--capability");
+  });
+
   test("refuses an entry that could break out of the ACL policy", () => {
     expect(() => planned({}, { set: { rebalance: 'shop" {' } })).toThrow("is not NAMESPACE or NAMESPACE/JOB");
   });
@@ -134,8 +148,10 @@ describe("planText with --rebalance", () => {
       serviceJob("default/keyed", { mode: "true", uneven: UNEVEN }),
     );
     expect(section).toBe(
-      "5 jobs are selected. No job is changed. These uneven groups would move: shop/web (zone-a 2, zone-b 0). " +
-        "Not selected (static port): shop/dns. Cannot move (sticky disk): shop/db. " +
+      `5 jobs are selected. No job is changed. ${LOSS_TEXT} ` +
+        "These uneven groups would move: shop/web (zone-a 2, zone-b 0). " +
+        "Not selected (static port): shop/dns. A namespace or a wildcard selects only what looks like a stateless web service. " +
+        "After the install, `hypercore cluster explain JOB` has the details. Cannot move (sticky disk): shop/db. " +
         "shop/cart cannot move. A move would restart the job proxy.",
     );
   });
@@ -143,7 +159,7 @@ describe("planText with --rebalance", () => {
   test("names an entry that matches no job, because a mistyped exception protects nothing", () => {
     const set = { rebalance: "shop", "rebalance-except": "shop/postgers" };
     expect(sectionFor(set, serviceJob("shop/postgres", { mode: "true" }))).toBe(
-      "1 job is selected. No job is changed. No group would move now. No service job matches shop/postgers.",
+      `1 job is selected. No job is changed. ${LOSS_TEXT} No group would move now. No service job matches shop/postgers.`,
     );
   });
 });

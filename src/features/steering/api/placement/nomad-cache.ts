@@ -176,7 +176,7 @@ export class NomadCache {
     cached.readIndex = cached.index;
     cached.revision = job && { modifyIndex: cached.index, ...toJobName(job) };
     cached.job = job && (isInScope(job, scope) || selectJob(selection, job) === "selected") ? job : undefined;
-    if (job && cached.revision) this.#dependents.remember(cached.revision, job.document);
+    if (job && cached.revision) this.#dependents.remember(cached.revision, job);
   }
 }
 

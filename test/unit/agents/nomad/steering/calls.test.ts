@@ -84,6 +84,19 @@ describe("steeringCalls", () => {
     },
   );
 
+  test("both plans read a job's templates again, and send them", async () => {
+    const Tasks = [{ Name: "main", Templates: [{ EmbeddedTmpl: "text" }] }];
+    const TaskGroups = [{ Name: "front", Count: 2, Tasks }];
+    const { nomad, sent } = respondingWith({ Namespace: "team", ID: "web", Version: 0, TaskGroups });
+    const job = await nomad.job(JOB);
+    await nomad.planExtraAllocation(job, "front");
+    await nomad.planAllocations(job, { group: "front", count: 1 });
+    expect(sent.flatMap(({ body }) => body ?? [])).toMatchObject([
+      { Job: { TaskGroups: [{ Tasks, Count: 3 }] } },
+      { Job: { TaskGroups: [{ Tasks }, { Tasks }] } },
+    ]);
+  });
+
   test("planAllocations reports only the obstacles of the group that it has added", async () => {
     const tied = { ConstraintFiltered: { "${node.unique.name} = edge-4": 5 } };
     const plan = (FailedTGAllocs: object) =>

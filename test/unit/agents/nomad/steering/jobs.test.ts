@@ -66,6 +66,8 @@ describe("decodeMovableJob", () => {
     { call: 'service "api"', service: {}, restarts: true },
     { call: 'nomadService "api"', service: { Provider: "nomad" }, restarts: true },
     { call: 'nomadService "api"', service: {}, restarts: false },
+    { call: 'service (env "NOMAD_JOB_NAME")', service: {}, restarts: true },
+    { call: 'service (key "upstream")', service: {}, restarts: false },
     { call: 'service "db"', service: {}, restarts: false },
     { call: 'service "peer.api"', service: { Tags: ["peer"] }, restarts: true },
     { call: 'service "primary.api"', service: { Tags: ["replica"] }, restarts: false },
@@ -74,6 +76,13 @@ describe("decodeMovableJob", () => {
   ])("the template $call restarts a group with the service $service: $restarts", ({ call, service, restarts }) => {
     const group = decodeGroup({ Services: [{ Name: "${NOMAD_JOB_NAME}", ...service }], Tasks: listing(call) });
     expect(group.restartingService).toBe(restarts ? "api" : undefined);
+  });
+
+  test("keeps what a template tells, but not its text", () => {
+    const TaskGroups = [{ Name: "web", Count: 2, Tasks: listing('service "db" }} long {{ env "NOMAD_ALLOC_INDEX"') }];
+    const { document, groups } = decodeMovableJob({ Namespace: "default", ID: "api", Version: 0, TaskGroups });
+    expect(groups.get("web")).toMatchObject({ doubt: "alloc-index", templates: { restarting: [{ name: "db" }] } });
+    expect(JSON.stringify([document, ...groups])).not.toContain("long");
   });
 
   test("another group's template does not restart the group", () => {

@@ -5,11 +5,13 @@ import {
   type Selection,
   SELECTION_ENTRY_RULE,
   selectJob,
+  skipText,
   withSelection,
 } from "../../../../../src/agents/nomad/steering/selection.js";
 
 const CHECKED = { Services: [{ Name: "web", Checks: [{ Type: "http" }] }] };
 const UNCHECKED = { Services: [{ Name: "web" }] };
+const REDIS = { ...CHECKED, Tasks: [{ Config: { image: "redis:7" } }] };
 const WITHOUT_SERVICE = {};
 const STATIC_PORT = { ...CHECKED, Networks: [{ ReservedPorts: [{ Value: 53 }] }] };
 const STATIC_PORT_IN_TASK = { ...CHECKED, Tasks: [{ Resources: { Networks: STATIC_PORT.Networks } }] };
@@ -43,6 +45,7 @@ describe("withSelection", () => {
     { title: "a checked service", group: CHECKED, byWildcard: "selected", byName: "selected" },
     { title: "a static port", group: STATIC_PORT, byWildcard: "static-port", byName: "selected" },
     { title: "a task's static port", group: STATIC_PORT_IN_TASK, byWildcard: "static-port", byName: "selected" },
+    { title: "a Redis", group: REDIS, byWildcard: "data-store", byName: "selected" },
     { title: "no service", group: WITHOUT_SERVICE, byWildcard: "no-check", byName: "selected" },
     // The rules for all moves refuse a service without a check.
     { title: "an unchecked service", group: UNCHECKED, byWildcard: "no-check", byName: "selected" },
@@ -92,6 +95,18 @@ describe("withSelection", () => {
 
   test("permits no other move than rebalancing", () => {
     expect(groupOf({})).toMatchObject({ followsRanks: false, leavesBadHosts: false, mayLeaveData: false });
+  });
+});
+
+describe("skipText", () => {
+  test("says what a move loses before it advises naming the job", () => {
+    expect(skipText("data-store", { namespace: "shop", jobId: "db" })).toMatch(
+      /loses an allocation's memory, files and running work.* exact name, shop\/db, to --rebalance/,
+    );
+  });
+
+  test.each(["selected", "unmatched", "excepted", "constructor"])("has no text for %s", (verdict) => {
+    expect(skipText(verdict)).toBeUndefined();
   });
 });
 

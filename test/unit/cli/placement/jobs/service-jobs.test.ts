@@ -16,7 +16,7 @@ const CLIENTS = ["zone-a", "zone-a", "zone-b"].map((zone, i) => ({
   ModifyIndex: 1,
   Meta: { zone },
 }));
-const CHECKED = { Services: [{ Name: "web", Checks: [{ Name: "http" }] }], ShutdownDelay: 20e9 };
+const CHECKED = { Services: [{ Name: "web", Checks: [{ Name: "http", Type: "http" }] }], ShutdownDelay: 20e9 };
 
 /** Returns a job with a spread over the zones. `scriptedNomad` runs both of its allocations in zone-a. */
 function pair(ID: string, fields: object = {}, group: object = {}) {

@@ -73,7 +73,17 @@ describe("DependentJobs", () => {
     { text: "{{ range nomadServices }}{{ nomadService 1 $id .Name }}{{ end }}", Provider: "nomad", names: ["front"] },
     { text: "{{ range nomadServices }}{{ nomadService .Name }}{{ end }}", names: [] },
     { text: '{{ range $service := services }}{{ $service.Name }}{{ key "a service" }}{{ service "mail" }}', names: [] },
-    { text: '{{ range ls "services" }}{{ service .Key }}{{ end }}', names: [] },
+    { text: '{{ service "V1.2.Cart" }}', names: ["front"] },
+    { text: '{{ service (printf "ca%s" .Key) }}', names: ["front"] },
+    { text: '{{ service (printf "mail-%s" .Key) }}', names: [] },
+    { text: '{{ service (env "UP") }}', task: { Env: { UP: "cart" } }, names: ["front"] },
+    { text: '{{ service (env "UP") }}', task: { Env: { UP: "mail-${node.datacenter}" } }, names: [] },
+    {
+      text: '{{ service (env "UP") }}',
+      job: { Meta: { up: "mail" } },
+      task: { Env: { UP: "${NOMAD_META_up}" } },
+      names: [],
+    },
     { template: { ChangeMode: "signal" }, names: [] },
     { template: { Once: true }, names: [] },
     { task: { Lifecycle: { Hook: "prestart" } }, names: [] },
@@ -98,6 +108,31 @@ describe("DependentJobs", () => {
   ])("knows the service $Name as $filledIn", async ({ Name, filledIn }) => {
     const front = jobOf("front", [listingGroup({ text: `{{ service "${filledIn}" }}` })]);
     expect(await cluster([front], { Name }).reasons()).toEqual([expect.stringContaining(`service "${filledIn}"`)]);
+  });
+
+  test.each([
+    { call: 'service "cart-0"', count: 1 },
+    { call: 'service (printf "%s-0" .Key)', count: 1 },
+    { call: 'service (printf "mail-%s" .Key)', count: 0 },
+  ])("finds $count reasons in $call for a service with a name that differs by client", async ({ call, count }) => {
+    const front = jobOf("front", [listingGroup({ text: `{{ ${call} }}` })]);
+    expect(await cluster([front], { Name: "cart-${meta.rack}" }).reasons()).toHaveLength(count);
+  });
+
+  test("names the jobs whose lookup is unknown last, in a reason of their own", async () => {
+    const routes = listingGroup({ text: '{{ range ls "services" }}{{ service .Key }}{{ end }}' });
+    const others = [jobOf("router", [routes]), jobOf("front", [listingGroup()]), jobOf("lax", [routes], ACCEPTS)];
+    expect(await cluster(others).reasons()).toEqual([
+      expect.stringContaining("would restart the job front, because"),
+      expect.stringMatching(/might restart the job router, because .* Only urgent moves go ahead/),
+    ]);
+  });
+
+  test("counts an unknown lookup in the moving group itself", async () => {
+    const own = listingGroup({ text: '{{ service (key "peers") }}', group: { Count: 2, Services: [{ Name: "e" }] } });
+    expect(await cluster([], { ownGroups: [own] }).reasons("edge")).toEqual([
+      expect.stringContaining("might restart the group edge,"),
+    ]);
   });
 
   test.each(["ops/plan", "ops/summary"])("reads the job %s, whose path is that of another endpoint", async (id) => {
