@@ -772,7 +772,7 @@ describe("web UI, tab Placement", () => {
   test("opens by its address, and shows a move while it happens", async () => {
     const shop = { id: "shop", hosts: [3, 4, 4] };
     await withPage(
-      inTwoZones({ jobs: [api, shop], ledger: { replacing: [firstMove(api)] } }),
+      inTwoZones({ jobs: [api, shop], ledger: { moves: [firstMove(api)] } }),
       async (page, { url, show }) => {
         await page.goto(`${url}#placement`);
         await heading(page, "6 of 6 allocations run beside primary.postgres in zone-b. One allocation is moving.");

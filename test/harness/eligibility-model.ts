@@ -205,8 +205,8 @@ export class EligibilityModel {
       this.answers.consul ? call() : Promise.reject(new ConsulError("no-leader", "kv", "No cluster leader"));
     const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
     const stopping = new AbortController();
-    const marker = more.marker ?? this.#marker();
-    marker.takeOver();
+    const parts = { ...this.#plannerAndMarker(), ...more };
+    parts.marker.takeOver();
     const ended = new RoundLoop({
       metrics: this.#metrics,
       mode,
@@ -217,8 +217,6 @@ export class EligibilityModel {
       },
       nomad: this.nomad(),
       health: this.health(),
-      dependents: this.dependents(),
-      marker,
       pause: this.pause,
       clock: this.time,
       logger: { info: log, warn: log },
@@ -228,13 +226,17 @@ export class EligibilityModel {
       leads: () => (this.#leader === self ? "dc1" : undefined),
       stillLeads: async () => this.#leader === self,
       conditions: async () => (this.answers.view ? new Map(this.hosts) : undefined),
-      ...more,
+      ...parts,
     }).run(stopping.signal);
     return () => (stopping.abort(), ended);
   }
 
-  /** Works like startLeader(), for a leader that also has --nomad-policies. */
+  /** Works like startLeader(), but without eligibility by default, and takes the value of --nomad-follow-after. */
   startFollowingLeader(mode: RoundLoopDeps["mode"] = "off", followAfterMs?: number): () => Promise<void> {
+    return this.startLeader(mode, this.#plannerAndMarker(followAfterMs));
+  }
+
+  #plannerAndMarker(followAfterMs?: number) {
     const ranks = () =>
       this.ranks?.map((rank, i) => {
         const { id, consulNode: node, pool, datacenter, isEligible, isDraining, lastDrain } = this.client(i + 1);
@@ -279,7 +281,7 @@ export class EligibilityModel {
       clock: this.time,
       logger,
     });
-    return this.startLeader(mode, { planner, marker });
+    return { planner, marker };
   }
 
   #marker(): Marker {
@@ -367,15 +369,12 @@ export class EligibilityModel {
         change(`${id} ${isEligible ? "eligible" : "ineligible"}`, () =>
           this.setEligible(this.clients.get(id) as NomadClient, isEligible),
         ),
-      movableJobs: () =>
+      followingJobs: ({ withLeaving = false } = {}) =>
         read("list jobs", () =>
-          [...this.jobs].flatMap(([jobId, job]) => (job.hasMeta ? { namespace: "default", jobId } : [])),
-        ),
-      followingJobs: () =>
-        read("list jobs", () =>
-          [...this.jobs].flatMap(([jobId, { followsRanks, rebalance = "false" }]) => {
-            const hasRebalanceKey = rebalance !== "false";
-            return followsRanks || hasRebalanceKey ? { namespace: "default", jobId, hasRebalanceKey } : [];
+          [...this.jobs].flatMap(([jobId, { followsRanks, rebalance = "false", hasMeta }]) => {
+            const [hasRebalanceKey, isLeaving] = [rebalance !== "false", withLeaving && hasMeta];
+            const listed = { namespace: "default", jobId, hasRebalanceKey, isLeaving };
+            return followsRanks || hasRebalanceKey || isLeaving ? listed : [];
           }),
         ),
       runningJobs: () =>
@@ -390,7 +389,7 @@ export class EligibilityModel {
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
         const Meta = {
           ibrl_follow_ranks: String(followsRanks),
-          ibrl_leave_bad_hosts: String(hasMeta),
+          ...(hasMeta && { ibrl_leave_bad_hosts: "true" }),
           ...(rebalance && { ibrl_rebalance: rebalance }),
         };
         const document = {

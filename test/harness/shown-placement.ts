@@ -78,7 +78,7 @@ export function firstMove({ id, hosts }: ShownJob): AllocationMove {
     allocationId: allocationId(0, 0),
     atMs: NOW_MS - 2_000,
     isStopped: true,
-    kind: "rank" as const,
+    phase: "replacing",
     rankReason: "Its node had rank 3 by policy near-db.",
   };
 }
@@ -162,7 +162,7 @@ function leaderDocuments({ statuses, selected = [], failovers, ledger, pausedUnt
   return Object.entries({
     [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, selection, pausedUntilMs }),
     [failoversKey("dc1")]: JSON.stringify({ failovers }),
-    [ledgerKey("dc1")]: encodeLedger({ notes: [], actions: [], ...ledger }),
+    [ledgerKey("dc1")]: encodeLedger({ notes: [], moves: [], actions: [], ...ledger }),
     [pauseKey("dc1")]: JSON.stringify({ v: 1, untilMs: pausedUntilMs }),
   }).map(([name, text]) => ({ name, value: Buffer.from(text) }));
 }

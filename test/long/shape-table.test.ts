@@ -108,8 +108,8 @@ describe("all shapes side by side", () => {
   step("a restart by check_restart fails a replacement before its deadline", async () => {
     for (const allocation of await lab.live("unready")) rmSync(lab.fileOf(allocation, "not-ready"));
     await eventually(async () => expect((await lab.ledger()).lastFailure?.jobId).toBe("unready"), PATIENTLY);
-    const { lastFailure, replacing = [] } = await lab.ledger();
-    const move = replacing.find(({ jobId }) => jobId === "unready");
+    const { lastFailure, moves } = await lab.ledger();
+    const move = moves.find(({ jobId }) => jobId === "unready");
     expect(lastFailure!.atMs - move!.atMs).toBeLessThan(300_000);
   });
 

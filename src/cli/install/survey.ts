@@ -101,7 +101,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     nomad.submittedJob(CONTROLLER_JOB),
     consul.kvGet(leaderLockKey(datacenter)),
   ]);
-  const movingJobs = await Promise.all([nomad.steering.followingJobs(), nomad.steering.movableJobs()]);
+  const movingJobs = await nomad.steering.followingJobs({ withLeaving: true });
   const served = new Set(allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   const jobNodes = new Set(clients.filter(({ id }) => served.has(id)).map(({ consulNode }) => consulNode));
   const serverVersions = await nomad.serverVersions();
@@ -138,7 +138,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     tokens: await readTokens(connections, record?.id),
     leaderLock: lock.value?.session === undefined ? undefined : lock.value.value,
     spawnedWorkloads: await readSpawnedWorkloads(nomad),
-    movingNamespaces: [...new Set(movingJobs.flat().map((job) => job.namespace))].sort(),
+    movingNamespaces: [...new Set(movingJobs.map((job) => job.namespace))].sort(),
     ...(await readOtherSidecars(connections, clients, jobNodes)),
   };
 }

@@ -112,7 +112,6 @@ export function createSteering(core: Core, placement: Placement, availability: R
     consul,
     nomad: nomad.steering,
     health,
-    dependents,
     marker,
     pause,
     clock,

@@ -17,7 +17,7 @@ import {
 } from "../../base/json/json-fields.js";
 import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
-import { groupBy } from "../../base/group-by.js";
+import { groupBy, groupByKey } from "../../base/group-by.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 
 const ENTRY_PHASES = [
@@ -53,7 +53,7 @@ export const servedFields = {
   instances: arrayOrEmpty(object({ key: string, service: string, level: count })),
 };
 
-/** The name of a row in planner/goals.ts. An evacuation has none, nor has a move of release 0.13. */
+/** The name of a row in planner/goals.ts. Release 0.13 stored none, nor did 0.15 for a move off an ineligible node. */
 const goal = lenient(text);
 
 /** Describes an allocation that is being moved off its node. */
@@ -71,7 +71,7 @@ const moveFields = {
   endedAtMs: optional(count),
   /** True while the allocation's end is long overdue. */
   isLingering: optional(flag),
-  /** A sentence that says why the planner moves the allocation. An evacuation has none. */
+  /** A sentence that says why the allocation moves. Absent if it leaves an ineligible node, whose own action says why. */
   rankReason: optional(string),
   goal,
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
@@ -85,13 +85,17 @@ const moveFields = {
 };
 
 export interface AllocationMove extends StoredMove {
-  /** An evacuation leaves an ineligible node. The kind is derived from `rankReason`, which leaders of all releases keep. */
-  kind: "evacuation" | "rank";
+  phase:
+    | "marked" // The allocation is out of Consul's rotation, and waits for its stop.
+    | "stopping" // Nomad is to stop it and to place a replacement. One move at most has this phase.
+    | "replacing"; // The move waits for a healthy replacement, and lets other jobs go ahead.
 }
-const storedMove = mapped(object(moveFields), (move): AllocationMove => ({
-  ...move,
-  kind: move.rankReason === undefined ? "evacuation" : "rank",
-}));
+const moveIn = (phase: AllocationMove["phase"]) =>
+  mapped(object(moveFields), (move): AllocationMove => ({
+    ...move,
+    ...(move.rankReason === undefined && { goal: "faulty", isOffFaultyNode: true }),
+    phase,
+  }));
 
 /** Describes a group's last move for some goals, and counts those before it (planner/attempts.ts). */
 export type Attempt = RecordOf<typeof attemptFields>;
@@ -107,6 +111,8 @@ const attemptFields = {
   /** The ID and the rank of the client that the allocation left. */
   clientId: text,
   rank: count,
+  /** True if IBRL had made that client ineligible, so that the group's policy had no part in the move. */
+  wasIneligible: optional(flag),
   /** The ID of one of the clients for which it was stopped. */
   target: text,
   /** The ID that the policy's service had (ranks/target-moves.ts). */
@@ -148,7 +154,7 @@ const actionFields = {
   isDryRun: flag,
   /** The allocation that was moved. */
   allocationId: optional(text),
-  /** Only moves have the remaining fields, and a leader of release 0.14 drops them. An evacuation has no goal. */
+  /** Only moves have the remaining fields, and a leader of release 0.14 drops them. */
   namespace: optional(text),
   jobId: optional(text),
   group: optional(text),
@@ -205,13 +211,9 @@ const failureFields = { atMs: count, jobId: text };
 
 export interface Ledger {
   notes: readonly LedgerEntry[];
-  /** One allocation at a time is stopped and placed anew, so that each plan sees the previous placement. */
-  move?: AllocationMove | undefined;
-  /** The moves whose allocations are out of Consul's rotation, and wait for their stops. A leader of release 0.14 drops them. */
-  marked?: readonly AllocationMove[] | undefined;
-  /** The moves that only wait for a healthy replacement. */
-  replacing?: readonly AllocationMove[] | undefined;
-  /** The leader last noticed a failed replacement at this time, in this job, after an urgent move or an evacuation. */
+  /** The moves that have not ended, the oldest first. A group has one at most. */
+  moves: readonly AllocationMove[];
+  /** The leader last noticed a failed replacement at this time, in this job, after an urgent move. */
   lastFailure?: Failure | undefined;
   /** The same after an optional move. A leader of release 0.14 drops it. */
   lastOptionalFailure?: Failure | undefined;
@@ -233,9 +235,10 @@ const LEDGER_VERSION = 1;
 const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
   notes: arrayOrEmpty(object(entryFields)),
-  move: optional(storedMove),
-  marked: optional(arrayOrEmpty(storedMove)),
-  replacing: optional(arrayOrEmpty(storedMove)),
+  // Each phase has a field of its own, which is what leaders of release 0.15 read.
+  marked: arrayOrEmpty(moveIn("marked")),
+  move: optional(moveIn("stopping")),
+  replacing: arrayOrEmpty(moveIn("replacing")),
   lastFailure: optional(object(failureFields)),
   lastOptionalFailure: optional(object(failureFields)),
   actions: arrayOrEmpty(object(actionFields)),
@@ -247,6 +250,10 @@ export class LedgerError extends Error {
   override readonly name = "LedgerError";
   readonly code = "invalid-ledger";
   readonly transient = false;
+}
+
+export function inPhase({ moves }: Pick<Ledger, "moves">, phase: AllocationMove["phase"]): AllocationMove[] {
+  return moves.filter((move) => move.phase === phase);
 }
 
 /** Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. */
@@ -277,15 +284,16 @@ export async function readLedger(
 ): Promise<{ ledger: Ledger; index: string }> {
   const key = ledgerKey(datacenter);
   const { value: entry } = await consul.kvGet(key, options);
-  if (entry === null) return { ledger: { notes: [], actions: [] }, index: "0" };
+  if (entry === null) return { ledger: { notes: [], moves: [], actions: [] }, index: "0" };
   return { ledger: parseLedger(key, entry.value), index: entry.modifyIndex };
 }
 
 /** Throws LedgerError if the value is not a valid ledger. */
 export function parseLedger(key: string, value: Uint8Array): Ledger {
   try {
-    const { version: _, ...ledger } = storedLedger.read(JSON.parse(Buffer.from(value).toString("utf8")));
-    return ledger;
+    const stored = storedLedger.read(JSON.parse(Buffer.from(value).toString("utf8")));
+    const { version: _, marked, move, replacing, ...ledger } = stored;
+    return { ...ledger, moves: [replacing, move ?? [], marked].flat() };
   } catch (error) {
     const problem = error instanceof RecordError ? error.message : "it is not JSON";
     throw new LedgerError(
@@ -294,23 +302,16 @@ export function parseLedger(key: string, value: Uint8Array): Ledger {
   }
 }
 
-export function encodeLedger({
-  notes,
-  move,
-  marked,
-  replacing,
-  lastFailure,
-  lastOptionalFailure,
-  actions,
-  refusals,
-  following,
-}: Ledger): string {
+export function encodeLedger(ledger: Ledger): string {
+  const { notes, moves, lastFailure, lastOptionalFailure, actions, refusals, following } = ledger;
+  const byPhase = groupByKey(moves, ({ phase }) => phase);
+  const stored = (phase: AllocationMove["phase"]) => byPhase.get(phase)?.map((one) => ({ ...one, phase: undefined }));
   return JSON.stringify({
     version: LEDGER_VERSION,
     notes,
-    move,
-    marked,
-    replacing,
+    move: stored("stopping")?.[0],
+    marked: stored("marked"),
+    replacing: stored("replacing"),
     lastFailure,
     lastOptionalFailure,
     actions,

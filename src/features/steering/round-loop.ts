@@ -9,21 +9,28 @@ import type { Clock } from "../../runtime/clock.js";
 import { every } from "../../runtime/loops.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
 import type { MoveCount } from "../placement/leader/leader-report.js";
-import { EligibilityKeeper, type EligibilityOutcome } from "./eligibility/eligibility-keeper.js";
+import {
+  EligibilityKeeper,
+  type EligibilityKeeperDeps,
+  type EligibilityOutcome,
+} from "./eligibility/eligibility-keeper.js";
 import { addToArchive, appendToHistory } from "./round/history.js";
 import { countEndedMoves, NO_MOVES } from "./planner/move-counts.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
 import type { MovePlanner } from "./planner/move-planner.js";
-import { encodeLedger, type Ledger, readLedger, withRefusals } from "./ledger.js";
+import { encodeLedger, inPhase, type Ledger, readLedger, withRefusals } from "./ledger.js";
 import type { SteeringMetrics } from "./metrics.js";
 import { Mover, type MoverDeps } from "./moves/mover.js";
+import { allocationText } from "./moves/move-step.js";
 import type { Stay } from "./moves/stay.js";
+import { stayText } from "./moves/stay-reason.js";
 import type { UpdateGuard } from "./update-guard.js";
 
-export interface RoundLoopDeps extends Omit<MoverDeps, "onStay"> {
+export interface RoundLoopDeps extends MoverDeps {
   mode: Exclude<EligibilityMode, "stopping">;
-  planner?: MovePlanner | undefined;
+  nomad: MoverDeps["nomad"] & EligibilityKeeperDeps["nomad"];
+  planner: MovePlanner;
   guard: Pick<UpdateGuard, "check">;
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   metrics: Pick<SteeringMetrics, "setStays" | "setMoves">;
@@ -63,7 +70,7 @@ const MAX_REMEMBERED_WARNINGS = 1_000;
 const ACTION_LOG_MESSAGES: Readonly<Record<string, readonly [done: string, dryRun?: string]>> = {
   ineligible: ["made a bad host ineligible in Nomad", "dry run: would make a bad host ineligible in Nomad"],
   eligible: ["made a host eligible in Nomad again", "dry run: would make a host eligible in Nomad again"],
-  moved: ["moved an allocation off a bad host", "dry run: would move an allocation off a bad host"],
+  moved: ["moved an allocation off a bad host"],
   followed: ["moved an allocation toward a better rank, or to rebalance its group"],
   "left-to-operator": ["leaving a host's eligibility to the operator", "dry run: would leave a host to the operator"],
 };
@@ -83,9 +90,8 @@ export class RoundLoop {
   readonly #mover: Mover;
 
   constructor(private readonly deps: RoundLoopDeps) {
-    const onStay = (fields: object) => this.#warnOnce(fields, "an allocation stays on a bad host");
     this.#keeper = new EligibilityKeeper(deps);
-    this.#mover = new Mover({ ...deps, onStay });
+    this.#mover = new Mover(deps);
   }
 
   /** Runs until the signal aborts, and then removes its marks and makes the nodes eligible again. Never rejects. */
@@ -124,23 +130,22 @@ export class RoundLoop {
     this.#nextRoundDelayMs = ROUND_INTERVAL_MS;
     this.#refusal = undefined;
     this.#updateMetrics(datacenter !== undefined);
-    if (datacenter === undefined || this.#conditions.state !== "fresh") planner?.pauseWaits();
+    if (datacenter === undefined || this.#conditions.state !== "fresh") planner.pauseWaits();
     if (datacenter === undefined) {
       this.#conditions = NO_CONDITIONS;
       this.#ledgerState = "unknown";
       marker.resign();
       return;
     }
-    if (mode === "off" && planner === undefined && this.#ledgerState === "idle") return;
     const before = this.#conditions;
     // The nodes' conditions are marked as stale first, so that they stay so if a read of this round fails.
     this.#conditions = addObservation(before, undefined, [], clock.monoMs());
     const stored = { datacenter, ...(await readLedger(consul, datacenter, { signal })) };
-    const { notes, move, marked } = stored.ledger;
-    this.#ledgerState = notes.length === 0 && move === undefined && marked === undefined ? "idle" : "busy";
+    const { notes, moves } = stored.ledger;
+    this.#ledgerState = notes.length === 0 && moves.every(({ phase }) => phase === "replacing") ? "idle" : "busy";
     // Marks come first, because they must also be removed while the view is stale or Nomad is down.
     await marker.review(this.#beginRound(mode, stored, signal));
-    if (mode !== "stopping" && (mode !== "off" || planner !== undefined)) {
+    if (mode !== "stopping") {
       const inLedger = notes.map(({ node }) => node);
       this.#conditions = addObservation(before, await conditions(), inLedger, clock.monoMs());
       // With "off", nodes become eligible again whatever the view shows.
@@ -154,7 +159,7 @@ export class RoundLoop {
     // A placer that does not lead clears the metrics only once, because its watchdog sets them too.
     if (!isLeader && !wasLeader) return;
     if (isLeader !== wasLeader) this.moveCounts = isLeader ? NO_MOVES : [];
-    this.stays = isLeader ? this.#mover.stays() : [];
+    this.stays = isLeader ? this.deps.planner.stays() : [];
     this.deps.metrics.setStays(this.stays);
     this.deps.metrics.setMoves(this.moveCounts);
   }
@@ -171,10 +176,17 @@ export class RoundLoop {
   /** Stores what the leader declines to do, so that every node can show it. */
   async #recordRefusals(round: Round, skipped: EligibilityOutcome["skipped"]): Promise<void> {
     const atMs = this.deps.clock.nowMs();
-    const present = [
-      ...skipped.map((one) => ({ what: "stays-eligible", ...one })),
-      ...this.#mover.staysOnBadNodes().map((one) => ({ what: "stays", ...one })),
-    ].map(({ node, what, reason }) => ({ atMs, node, what, reason, isDryRun: round.mode === "dry-run" }));
+    const staying = this.deps.planner.staysOnIneligibleNodes().map(({ ineligibleNode: node = "", ...stay }) => {
+      const reason = stayText(stay.reason, atMs);
+      this.#warnOnce(
+        { node, job: stay.jobId, allocation: stay.allocationId, reason },
+        "an allocation stays on a bad host",
+      );
+      return { what: "stays", node, reason: `${allocationText(stay)} ${reason}` };
+    });
+    const present = [...skipped.map((one) => ({ what: "stays-eligible", ...one })), ...staying].map(
+      ({ node, what, reason }) => ({ atMs, node, what, reason, isDryRun: round.mode === "dry-run" }),
+    );
     await round.write(withRefusals(round.ledger, present, atMs));
   }
 
@@ -206,7 +218,7 @@ export class RoundLoop {
       confirmSoon: () => {
         // A refused call is repeated in each round, so it keeps the usual interval.
         if (this.#refusal !== undefined) return;
-        const hasManyMarks = (ledger.marked?.length ?? 0) >= WITH_MANY_MARKS.atLeast;
+        const hasManyMarks = inPhase(ledger, "marked").length >= WITH_MANY_MARKS.atLeast;
         this.#nextRoundDelayMs = hasManyMarks ? WITH_MANY_MARKS.delayMs : CONFIRM_DELAY_MS;
       },
       failLater: (error) => void (this.#refusal ??= error),

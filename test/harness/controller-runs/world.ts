@@ -6,7 +6,7 @@ import { nearPolicy } from "../../../src/cli/placement/policies/derived-policy.j
 import { leaderLockKey } from "../../../src/features/placement/leader/leader-lock.js";
 import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { storePause } from "../../../src/features/placement/leader/pause.js";
-import { type Ledger, parseLedger } from "../../../src/features/steering/ledger.js";
+import { type Ledger, inPhase, parseLedger } from "../../../src/features/steering/ledger.js";
 import { ModelConsul } from "../model-consul.js";
 import { type HostSpec, RankedCluster, storePolicy } from "../ranked-cluster.js";
 import { NOW_MS } from "../records.js";
@@ -65,7 +65,7 @@ export class World {
   /** The goal that the leader has recorded for its present move. */
   get goal(): string | undefined {
     const value = this.consul.storedValue(ledgerKey("dc1"));
-    return value && parseLedger(ledgerKey("dc1"), value).move?.goal;
+    return value && inPhase(parseLedger(ledgerKey("dc1"), value), "stopping")[0]?.goal;
   }
 
   /** The entries of --rebalance and --rebalance-except. Only its exact name selects a job that has a group without a check. */

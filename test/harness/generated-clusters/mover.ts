@@ -1,6 +1,6 @@
 /** Runs the real mover beside a cluster's keeper, against the model of Nomad's scheduler. */
 import { steeringCalls, type NomadSteering } from "../../../src/agents/nomad/steering/calls.js";
-import { readLedger } from "../../../src/features/steering/ledger.js";
+import { inPhase, readLedger } from "../../../src/features/steering/ledger.js";
 import { RoundLoop } from "../../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../../src/features/steering/planner/move-planner.js";
 import { DependentJobs } from "../../../src/features/steering/moves/dependent-jobs.js";
@@ -79,7 +79,6 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
     consul: running.kv,
     nomad,
     health,
-    dependents,
     marker,
     pause,
     clock,
@@ -159,7 +158,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
       const [jobId = "", index] = id.split("/");
       const [job, allocation] = [jobs.get(jobId) as Job, Number(index)];
       const from = scheduler.nodesOf(job)[allocation] as number;
-      const { move } = (await readLedger(running.kv, "dc1")).ledger;
+      const [move] = inPhase((await readLedger(running.kv, "dc1")).ledger, "stopping");
       const crowd = scheduler.countOn(from, job);
       const isRelief = move?.goal === "crowding" && crowd >= 2 && 2 * crowd >= job.count;
       scheduler.replace(job, allocation);

@@ -356,9 +356,9 @@ const LEDGERS = LEDGER_GOALS.map((goal): Reader => [
   (fixture, name) => {
     const stored = fixture.json(name) as { move?: object; replacing?: object[]; actions: { what: string }[] };
     const ledger = parseLedger(name, fixture.file(name));
-    const open = [ledger.move ?? [], ledger.replacing ?? []].flat();
-    expect(open).toMatchObject([stored.move ?? [], stored.replacing ?? []].flat());
-    expect(open.map((move) => goalNamed(move.goal)?.name)).toContain(goal);
+    const open = [stored.replacing ?? [], stored.move ?? []].flat();
+    expect(ledger.moves.map((move) => ({ ...move, kind: "rank" }))).toMatchObject(open);
+    expect(ledger.moves.map((move) => goalNamed(move.goal)?.name)).toContain(goal);
     expect(ledger.actions).toMatchObject(stored.actions);
     expect(parseLedger(name, Buffer.from(encodeLedger(ledger)))).toEqual(ledger);
     // The web UI gets the job, the reason and the destination of these moves from their sentences.

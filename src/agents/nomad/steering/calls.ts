@@ -18,7 +18,7 @@ import { decodePlan, taskGroups } from "../decode.js";
 import { decodeGroupAllocation } from "./allocations.js";
 import { decodeClient, decodeClientList, decodeDrainingIds, namedClients } from "./clients.js";
 import { decodeCheckResults, decodeDeployingGroups } from "./health.js";
-import { type JobName, toJobName } from "../job-name.js";
+import type { JobName } from "../job-name.js";
 import { decodeMovableJob, decodeRunningJobs, type JobRevision, jobRevision, type MovableJob } from "./jobs.js";
 import { DRY_RUN, hasMoveMode, LEAVE_BAD_HOSTS_META_KEY, readMoveKeys } from "./move-keys.js";
 import { isDistinctProperty } from "./placement-rules.js";
@@ -32,6 +32,14 @@ type PlannedJob = Pick<MovableJob, "namespace" | "jobId" | "document" | "isAbrid
 export interface ListedJob extends JobRevision {
   /** True if --rebalance selects the job, and its own keys do not turn that off. */
   isSelected?: boolean;
+  /** True if the job has ibrl_leave_bad_hosts, and the list was asked for such jobs. */
+  isLeaving?: boolean;
+}
+
+export interface JobListOptions extends NomadCallOptions {
+  selection?: Selection;
+  /** True to add the jobs that only leave faulty nodes. */
+  withLeaving?: boolean;
 }
 
 export interface ExtraAllocations {
@@ -42,13 +50,11 @@ export interface ExtraAllocations {
 }
 
 export function steeringCalls(send: SendNomadCall) {
-  /** Lists the service jobs that match the filter and have opted in, in all namespaces that the token may list. */
-  const jobsWith = (
-    filter: string,
-    hasOptedIn: (keys: ReturnType<typeof readMoveKeys>) => boolean,
-    selection: Selection,
-    options?: NomadCallOptions,
-  ): Promise<ListedJob[]> => {
+  /** Lists the service jobs that IBRL may move, if only in a dry run, in all namespaces that the token may list. */
+  const followingJobs = ({ selection = NO_SELECTION, withLeaving, ...options }: JobListOptions = {}): Promise<
+    ListedJob[]
+  > => {
+    const filter = movableJobsFilter(selection) + (withLeaving ? ` or "${LEAVE_BAD_HOSTS_META_KEY}" in Meta` : "");
     const decode = (value: unknown) =>
       json
         .array(json.anyObject)
@@ -57,13 +63,15 @@ export function steeringCalls(send: SendNomadCall) {
         .flatMap((job) => {
           const revision = jobRevision.read(job);
           const keys = readMoveKeys(job, {}, selectJob(selection, revision));
-          if (!hasOptedIn(keys)) return [];
+          const isLeaving = withLeaving === true && keys.leavesBadHosts === true;
+          if (!hasMoveMode(keys) && !isLeaving) return [];
           const { followsRanks, isDryRun, rebalanceMode, hasRebalanceKey } = keys;
           const isOnlyDry = (isDryRun || rebalanceMode === DRY_RUN) && !followsRanks && rebalanceMode !== "true";
           return {
             ...(isOnlyDry && { isDryRun: true }),
             ...(hasRebalanceKey && rebalanceMode && { hasRebalanceKey }),
             ...(keys.selection === "selected" && rebalanceMode && { isSelected: true }),
+            ...(isLeaving && { isLeaving }),
             ...revision,
           };
         });
@@ -106,13 +114,7 @@ export function steeringCalls(send: SendNomadCall) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    movableJobs: async (options?: NomadCallOptions) =>
-      (
-        await jobsWith(`"${LEAVE_BAD_HOSTS_META_KEY}" in Meta`, (keys) => keys.leavesBadHosts, NO_SELECTION, options)
-      ).map(toJobName),
-    /** Lists the jobs that follow the ranks or are rebalanced, including those in a dry run. */
-    followingJobs: ({ selection = NO_SELECTION, ...options }: NomadCallOptions & { selection?: Selection } = {}) =>
-      jobsWith(movableJobsFilter(selection), hasMoveMode, selection, options),
+    followingJobs,
     /** Lists the jobs that run or wait for a client, without those that another job has launched. */
     runningJobs: (options?: NomadCallOptions) => {
       const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };

@@ -141,7 +141,7 @@ async function purgeConsul({ consul, consulAdmin, datacenter }: Connections, isC
   const notes = isComplete ? [] : (await readLedger(consul, datacenter)).ledger.notes;
   for (const key of (await consul.kvKeys(`${KV_ROOT}/`, { separator: "/" })).value)
     if (!FEDERATION_NODES_PREFIX.startsWith(key)) await consulAdmin.kvDeletePrefix(key);
-  if (notes.length > 0) await consul.kvPut(ledgerKey(datacenter), encodeLedger({ notes, actions: [] }));
+  if (notes.length > 0) await consul.kvPut(ledgerKey(datacenter), encodeLedger({ notes, moves: [], actions: [] }));
   // The sidecar of a node that is down could not deregister.
   for (const { node } of (await readInstances(consul)).value) await consulAdmin.deregister(node, SERVICE_NAME);
 }

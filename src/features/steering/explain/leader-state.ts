@@ -7,7 +7,7 @@ import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isRebalancing } from "../planner/goals.js";
 import { pauseAfter } from "../planner/stay-rules.js";
-import { type AllocationMove, type Ledger, parseLedger } from "../ledger.js";
+import { type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 
@@ -24,7 +24,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
   const inputs = {
     stays: ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [],
-    moves: movesIn(ledger),
+    moves: ledger?.moves ?? [],
     isLeaderless: lock === undefined,
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,
@@ -36,10 +36,6 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   // Without a leader, the explanation is of what an install with --rebalance would do.
   const mayMark = lock === undefined || parseLeaderReport(lock.value).mayMark === true;
   return { statusOf, ledger, inputs, selection: parseSelection(lock?.value), mayMark };
-}
-
-export function movesIn(ledger: Ledger | undefined): AllocationMove[] {
-  return [ledger?.replacing ?? [], ledger?.move ?? [], ledger?.marked ?? []].flat();
 }
 
 function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {

@@ -8,7 +8,7 @@ import { isMarkable } from "./marks/mark-rules.js";
 import type { GroupObstacle, StayReason } from "./stay-reason.js";
 
 /** A group of three or more keeps this many healthy allocations during a move. */
-export const DEFAULT_MIN_HEALTHY = 2;
+const DEFAULT_MIN_HEALTHY = 2;
 
 export interface ProposedStop {
   allocation: GroupAllocation;
@@ -17,7 +17,6 @@ export interface ProposedStop {
   isOptional?: boolean;
   /** The group's other allocations on these clients do not count as healthy. */
   avoided: ReadonlySet<string>;
-  minHealthyOthers: number;
   /** True if the leader's token may take the allocation out of Consul's rotation. */
   mayMark?: boolean;
 }
@@ -32,10 +31,11 @@ export function reasonToStay(
   live: readonly GroupAllocation[],
   healthOf?: HealthOf,
 ): StayReason | undefined {
-  const { allocation, avoided, minHealthyOthers } = stop;
+  const { allocation, avoided } = stop;
   const group = job.groups.get(allocation.group);
   if (group === undefined) return { code: "group-removed" };
-  const obstacle = tieToNode(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group, stop.mayMark));
+  const obstacle =
+    tieToNode(group) ?? reasonTooSmall(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group, stop.mayMark));
   if (obstacle !== undefined) return obstacle;
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return { code: "old-version" };
@@ -43,7 +43,8 @@ export function reasonToStay(
   const others = members.filter(({ id }) => id !== allocation.id);
   if (members.length !== group.count || others.length === members.length) return { code: "group-incomplete" };
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
-  if (counted.length < minHealthyOthers) return { code: "too-few-healthy", needed: minHealthyOthers };
+  const needed = minHealthyOthers(group);
+  if (counted.length < needed) return { code: "too-few-healthy", needed };
   if (healthOf === undefined) return undefined;
   // Without siblings, the allocation itself must be healthy. That shows that its replacement's health can be read too.
   for (const one of others.length === 0 ? members : counted) {
@@ -53,9 +54,15 @@ export function reasonToStay(
   return harmToCallers(stop, counted, healthOf);
 }
 
-/** Returns how many other allocations must be healthy when one leaves an ineligible node. Only a pair's key counts there. */
-export function minHealthyInEvacuation(group: MovableGroup | undefined): number {
-  return group?.count === 2 && ["0", "1"].includes(group.minHealthy ?? "1") ? 1 : DEFAULT_MIN_HEALTHY;
+export function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacle | undefined {
+  if (text !== undefined && !/^\d+$/.test(text)) return { code: "invalid-min-healthy" };
+  const minHealthy = text === undefined ? undefined : Number(text);
+  return count > (minHealthy ?? 1) ? undefined : { code: "group-too-small", count, minHealthy };
+}
+
+/** Returns how many other allocations must be healthy. A low ibrl_min_healthy has no effect while the group is large. */
+function minHealthyOthers({ count, minHealthy = "0" }: MovableGroup): number {
+  return Math.max(Number(minHealthy), Math.min(DEFAULT_MIN_HEALTHY, count - 1));
 }
 
 function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason | undefined {

@@ -6,7 +6,7 @@ import type { HealthOf } from "../health/health.js";
 import { type StoredMove, CALL_LOST_AFTER_MS } from "../ledger.js";
 import { servedWorseBy } from "./caller-rules.js";
 
-export type MovePhase =
+export type MoveProgress =
   | "requested" // Nomad does not show the allocation as stopped yet.
   | "stopped" // Nomad shows that for the first time.
   | "placing" // Nomad has not placed a replacement yet.
@@ -16,6 +16,8 @@ export type MovePhase =
 
 /** Nomad's default `healthy_deadline`. A job's shorter one does not apply, because a failure pauses all jobs. */
 const MIN_HEALTHY_DEADLINE_MS = 300_000;
+/** Nomad usually places a replacement within a second. One that finds no node must not hold up a failover. */
+const MAX_PLACING_MS = 15_000;
 /** After this time, a move does not keep other groups on a bad node. It is Nomad's default `progress_deadline`. */
 const OVERDUE_AFTER_MS = 600_000;
 const ABANDON_AFTER_MS = 3_600_000;
@@ -54,7 +56,7 @@ export function moveProgress(
   all: readonly GroupAllocation[],
   healthOf: HealthOf,
   nowMs: number,
-): MovePhase {
+): MoveProgress {
   if (!move.isStopped) {
     const moved = all.find(({ id }) => id === move.allocationId);
     if (moved?.isLive === false) return "stopped";
@@ -100,6 +102,11 @@ export function replacementsOf(
     ({ name, createIndex, jobVersion }) =>
       name === stopped.name && createIndex > stopped.createIndex && jobVersion >= stopped.jobVersion,
   );
+}
+
+/** Returns true while the next job should wait for Nomad to place the replacement. `progress` is undefined if it is not known. */
+export function holdsUpOthers({ atMs }: StoredMove, progress: MoveProgress | undefined, nowMs: number): boolean {
+  return progress !== "starting" && progress !== "failed" && ageMs(atMs, nowMs) < MAX_PLACING_MS;
 }
 
 export function isOverdue(move: StoredMove, nowMs: number): boolean {

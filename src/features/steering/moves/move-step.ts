@@ -4,27 +4,23 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { AllocationMove, Ledger, LedgerAction } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import type { StayReason } from "./stay-reason.js";
-import type { Stay } from "./stay.js";
 import type { SafeStop } from "./stop-guard.js";
 
 /** A search only reads. mover.ts records its move in the ledger, and stops the allocation. */
 export interface MoveSearch {
   /**
-   * Checks only the jobs that `mayCheck` allows. The `avoided` clients are bad or unresponsive. A move that needs a mark is
-   * dropped with its whole step, and must be found again after the wait. Rejects with NomadError.
+   * Checks only the jobs that `mayCheck` allows. A move that needs a mark is dropped with its whole step, and
+   * must be found again after the wait. Rejects with NomadError.
    */
-  findNextMove(round: Round, avoided: ReadonlySet<string>, mayCheck: (job: JobName) => boolean): Promise<MoveStep>;
+  findNextMove(round: Round, mayCheck: (job: JobName) => boolean): Promise<MoveStep>;
   /** Skips the move's job for `forMs`, because its allocation could not be stopped. */
   postpone(move: AllocationMove, forMs: number, reason: StayReason): void;
-  /** Returns why each allocation that should move has stayed. */
-  stays(): Stay[];
 }
 
-/** Each part of the ledger that is present replaces the stored one. Without `move`, no move is in progress. */
-export interface MoveStep extends Pick<
-  Ledger,
-  "move" | "replacing" | "lastFailure" | "lastOptionalFailure" | "following"
-> {
+/** Each part of the ledger that is present replaces the stored one. */
+export interface MoveStep extends Partial<Pick<Ledger, "moves" | "lastFailure" | "lastOptionalFailure" | "following">> {
+  /** The move that begins. */
+  move?: AllocationMove;
   actions?: LedgerAction[];
   reports?: MoveReport[];
   /** The allocation of `move` is to be stopped. */
@@ -34,13 +30,13 @@ export interface MoveStep extends Pick<
 /** Says where a move's replacement is, and how the move has fared. It has no outcome if it was called off. */
 export interface MoveReport extends Pick<LedgerAction, "destination" | "outcome"> {
   move: AllocationMove;
-  /** A sentence about the destination, for a move that ends or makes way in this step. */
+  /** A sentence about the destination. The history keeps the first one. */
   landing?: string | undefined;
 }
 
 export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {
-  const { atMs, node, allocationId, kind, rankReason, namespace, jobId, group, goal } = move;
-  const [what, why] = kind === "evacuation" ? ["moved", ""] : ["followed", ` ${rankReason}`];
+  const { atMs, node, allocationId, rankReason, namespace, jobId, group, goal } = move;
+  const [what, why] = rankReason === undefined ? ["moved", ""] : ["followed", ` ${rankReason}`];
   const fields = {
     namespace,
     jobId,
@@ -58,8 +54,10 @@ export interface ClientStanding {
   rank?: number | undefined;
 }
 
+const LANDED = "The replacement landed on";
+
 export function landingText({ node, rank }: ClientStanding): string {
-  return `The replacement landed on ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
+  return `${LANDED} ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
 }
 
 /** Completes the actions that were recorded at the stops. An outcome is final, even if a failed replacement recovers. */
@@ -71,7 +69,8 @@ export function withReports(ledger: Ledger, reports: readonly MoveReport[]): Led
     const { destination, outcome } = (action.outcome ?? "moving") === "moving" ? report : action;
     // A leader of release 0.14 can have dropped the other fields.
     const { outcome: _, ...fields } = actionOf(move, false);
-    const reason = landing === undefined ? action.reason : `${action.reason} ${landing}`;
+    const reason =
+      landing === undefined || action.reason.includes(LANDED) ? action.reason : `${action.reason} ${landing}`;
     return { ...fields, reason, ...omitUndefined({ destination, outcome }) };
   });
   return { ...ledger, actions };

@@ -1,26 +1,27 @@
 /**
  * Moves allocations, one step in each round: it records a move in the ledger, stops the allocation, and waits for Nomad's
  * replacement. All moves pass through here, so that two allocations of a group are never stopped at once. An allocation that
- * needs a mark gets that first, and is stopped only if its search finds the same move again after the wait.
+ * needs a mark gets that first, and is stopped only if the search finds the same move again after the wait.
  */
 import type { Logger } from "pino";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { Clock } from "../../../runtime/clock.js";
 import type { PauseReader } from "../../placement/leader/pause.js";
-import { type AllocationMove, CALL_LOST_AFTER_MS } from "../ledger.js";
-import { avoidedClients } from "../round/node-conditions.js";
+import { type AllocationMove, CALL_LOST_AFTER_MS, inPhase, type Ledger } from "../ledger.js";
 import type { Round } from "../round/round.js";
-import { Evacuator, type EvacuatorDeps } from "./evacuator.js";
 import type { Marker, MarkRequest } from "./marks/marker.js";
-import { allocationText, type MoveSearch, type MoveStep, withReports } from "./move-step.js";
-import { type MoveJudge, MoveTracker } from "./move-tracker.js";
-import { failedCall, type Stay } from "./stay.js";
-import { stayText } from "./stay-reason.js";
+import { type MoveSearch, type MoveStep, withReports } from "./move-step.js";
+import { type MoveJudge, MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
+import { failedCall } from "./stay.js";
 import { MAX_READING_AGE_MS, type SafeStop } from "./stop-guard.js";
 
-export interface MoverDeps extends EvacuatorDeps {
-  planner?: (MoveSearch & MoveJudge) | undefined;
+export interface MoverDeps extends MoveTrackerDeps {
+  nomad: MoveTrackerDeps["nomad"] & Pick<NomadSteering, "stopAllocation">;
+  planner: MoveSearch & MoveJudge;
   marker: Marker;
-  pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
+  pause: Pick<PauseReader, "allowsMoves">;
+  clock: Pick<Clock, "nowMs" | "monoMs">;
   logger: Pick<Logger, "warn">;
 }
 
@@ -28,100 +29,60 @@ interface MoverStep extends MoveStep {
   toMark?: MarkRequest;
 }
 
-/** An evacuation holds up the next one until its replacement is healthy, so further marks would only expire. */
-const MAX_MARKED_EVACUATIONS = 3;
 const RETRY_REFUSED_STOP_AFTER_MS = 5 * CALL_LOST_AFTER_MS;
 
 export class Mover {
-  readonly #evacuator: Evacuator;
-  readonly #searches: readonly MoveSearch[];
   readonly #tracker: MoveTracker;
 
   constructor(private readonly deps: MoverDeps) {
-    this.#evacuator = new Evacuator(deps);
-    this.#searches = [this.#evacuator, deps.planner ?? []].flat();
     this.#tracker = new MoveTracker(deps);
   }
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
   async step(round: Round): Promise<boolean> {
-    const { marker } = this.deps;
-    const { move, actions, reports = [], stop, toMark, ...parts } = await this.#nextStep(round);
+    const { marker, logger } = this.deps;
+    const { ledger } = round;
+    const { moves, move, actions, reports = [], stop, toMark, ...parts } = await this.#next(round);
     const marked = marker.moves.concat(toMark?.move ?? []).filter((one) => one.allocationId !== move?.allocationId);
-    const changes = { ...parts, move, marked: marked.length === 0 ? undefined : marked };
-    const result = await round.write({ ...withReports(round.ledger, reports), ...changes }, actions);
+    const checked = { ...withReports(ledger, reports), ...parts, ...(moves && { moves }) };
+    const result = await round.write(withNewMoves(checked, move ? [move, ...marked] : marked), actions);
     if (result !== "written") return result === "conflict";
     if (parts.lastFailure !== undefined)
-      this.deps.logger.warn(
-        { job: parts.lastFailure.jobId },
-        "a replacement has failed: pausing moves for a better rank",
-      );
+      logger.warn({ job: parts.lastFailure.jobId }, "a replacement has failed: pausing moves off healthy nodes");
     if (parts.lastOptionalFailure !== undefined)
-      this.deps.logger.warn(
-        { job: parts.lastOptionalFailure.jobId },
-        "a replacement has failed: pausing optional moves",
-      );
+      logger.warn({ job: parts.lastOptionalFailure.jobId }, "a replacement has failed: pausing optional moves");
     // The next job's move waits for this one, so the next round starts early.
-    if (round.ledger.move?.kind === "rank" || marked.length !== (round.ledger.marked?.length ?? 0)) round.confirmSoon();
+    if (inPhase(ledger, "stopping").length > 0 || marked.length !== inPhase(ledger, "marked").length)
+      round.confirmSoon();
     if (toMark !== undefined) await marker.begin(toMark, round);
     if (move !== undefined && stop !== undefined) await this.#stop(move, stop, round);
     return true;
   }
 
-  /** Returns one sentence for each allocation that cannot leave its ineligible node. */
-  staysOnBadNodes(): { node: string; reason: string }[] {
-    const nowMs = this.deps.clock.nowMs();
-    return this.#evacuator
-      .stays()
-      .map((stay) => ({ node: stay.node, reason: `${allocationText(stay)} ${stayText(stay.reason, nowMs)}` }));
-  }
-
-  /** Returns each allocation that stays on a bad or a worse node, with the reason of the first search that has one. */
-  stays(): Stay[] {
-    const stays = this.#searches.toReversed().flatMap((search) => search.stays());
-    return [...new Map(stays.map((stay) => [stay.allocationId, stay])).values()];
-  }
-
-  async #nextStep(round: Round): Promise<MoverStep> {
-    const { mode, ledger, conditions, signal } = round;
-    const { move } = ledger;
+  async #next(round: Round): Promise<MoverStep> {
+    const { ledger, conditions } = round;
     const { planner, marker } = this.deps;
-    const isOff = mode === "off" && planner === undefined;
-    if (move !== undefined) return isOff && move.isStopped ? {} : this.#tracker.checkProgress(move, ledger, signal);
-    const { state, nodes } = conditions;
-    if (state !== "fresh") return {};
-    const avoided = avoidedClients(nodes.values());
-    const due = marker.dueMove();
-    const marked = due === undefined ? marker.moves : [];
-    if (due?.kind !== "rank") {
-      const evacuating = marked.filter(({ kind }) => kind === "evacuation").length;
-      const evacuation =
-        evacuating < MAX_MARKED_EVACUATIONS ? await this.#search(this.#evacuator, round, avoided, due) : {};
-      if (due !== undefined || evacuating > 0 || (evacuation.move ?? evacuation.toMark ?? evacuation.actions))
-        return evacuation;
-    }
-    // Only moves for a rank wait for earlier replacements, so a failed read of those must not hold up an evacuation.
-    const progress = await this.#tracker.checkReplacing(ledger, signal);
+    // Each plan must see the previous placement.
+    if (inPhase(ledger, "stopping").length > 0) return this.#tracker.check("stopping", round);
+    if (conditions.state !== "fresh") return {};
+    const { actions = [], ...progress } = await this.#tracker.check("replacing", round);
     // A lingering allocation says nothing about other replacements, so no other job waits for it.
-    const open = progress.replacing?.filter(({ isLingering }) => !isLingering) ?? [];
+    const open = progress.moves.filter(({ phase, isLingering }) => phase === "replacing" && !isLingering);
+    const due = marker.dueMove();
     // A marked allocation costs its group an instance too, so it counts toward the limit on overlapping moves.
-    const planned = { ...round, ledger: { ...ledger, ...progress, replacing: [...open, ...marked] } };
-    return { ...progress, ...(planner && (await this.#search(planner, planned, avoided, due))) };
-  }
-
-  /** Searches the job of the `due` move, or else the jobs without a mark. A move that needs a mark is held back. */
-  async #search(
-    search: MoveSearch,
-    round: Round,
-    avoided: ReadonlySet<string>,
-    due?: AllocationMove,
-  ): Promise<MoverStep> {
-    const { marker } = this.deps;
+    const moves = due === undefined ? [...open, ...marker.moves] : open;
     const markedJobs = new Set(marker.moves.map(jobKey));
     const mayCheck = (job: JobName) => (due === undefined ? !markedJobs.has(jobKey(job)) : jobKey(job) === jobKey(due));
-    const step = await search.findNextMove(round, avoided, mayCheck);
+    const found = await planner.findNextMove({ ...round, ledger: { ...ledger, ...progress, moves } }, mayCheck);
+    return { actions, ...progress, ...this.#afterMark(found, due) };
+  }
+
+  /** Holds back a move that needs a mark. The `due` move has had its mark, and ends unless the search has found it again. */
+  #afterMark(step: MoveStep, due: AllocationMove | undefined): MoverStep {
+    const { marker, planner } = this.deps;
     const { move, stop: { mark: plan } = {} } = step;
-    if (due === undefined) return move && plan ? { toMark: { move, plan, search } } : step;
+    if (due === undefined)
+      return move && plan ? { toMark: { move: { ...move, phase: "marked" }, plan, search: planner } } : step;
     if (move?.allocationId === due.allocationId) return plan === undefined || marker.hasLasted(due, plan) ? step : {};
     marker.drop(due);
     return move === undefined ? step : {};
@@ -134,7 +95,7 @@ export class Mover {
     const ageMs = clock.monoMs() - readAtMs;
     if (ageMs > MAX_READING_AGE_MS) {
       logger.warn({ job: move.jobId, ageMs }, "did not stop an allocation, because the group's health data is too old");
-      planner?.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
+      planner.postpone(move, 1.5 * CALL_LOST_AFTER_MS, { code: "reading-too-old" });
       return;
     }
     if (mark !== undefined && !marker.beginStop(move)) return;
@@ -143,8 +104,16 @@ export class Mover {
       marker.noteStopped(move);
       round.confirmSoon();
     } catch (error) {
-      for (const search of this.#searches) search.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));
+      planner.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));
       throw error;
     }
   }
+}
+
+/** `added` has all marked moves too. A replacement that has failed or is overdue can itself be moved, which ends the earlier move. */
+function withNewMoves(ledger: Ledger, added: readonly AllocationMove[]): Ledger {
+  const begun = ledger.moves.filter(({ phase }) => phase !== "marked");
+  const ended = begun.filter((one) => added.some((next) => jobKey(next) === jobKey(one) && next.group === one.group));
+  const reports = ended.map((move) => ({ move }));
+  return { ...withReports(ledger, reports), moves: [...begun.filter((one) => !ended.includes(one)), ...added] };
 }

@@ -7,11 +7,13 @@ import type { StayReason } from "./stay-reason.js";
 
 export interface Stay extends JobName {
   allocationId: string;
-  /** The name of the goal (planner/goals.ts). An evacuation lacks this field and the next three. */
-  goal?: string;
-  group?: string;
+  /** The name of the goal (planner/goals.ts). */
+  goal: string;
+  group: string;
   policy?: string | undefined;
   isOnFaultyNode?: boolean;
+  /** The name of the allocation's node, if it should leave that because IBRL has made it ineligible. */
+  ineligibleNode?: string | undefined;
   reason: StayReason;
 }
 

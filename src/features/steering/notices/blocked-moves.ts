@@ -68,7 +68,7 @@ export class BlockedMoves {
       const allocations = await nomad.allocations(entry, { signal });
       const isLive = allocations.some((one) => one.id === entry.allocationId && one.isLive);
       if (!isLive && !wasMovedOptionally(entry, ledger)) return "gone";
-      if (ledger.move !== undefined || !hasTurn(entry, ledger, moveLimit(), clock.nowMs())) return "unknown";
+      if (!hasTurn(entry, ledger, moveLimit(), clock.nowMs())) return "unknown";
       const { groups } = await nomad.job(entry, { signal });
       return [...groups.values()].flatMap(policiesOf).some(isFrozen) ? "unknown" : "unblocked";
     } catch (error) {
@@ -85,11 +85,11 @@ export function isRefused({ reason }: Stay): boolean {
 
 /** The leader can work, but the allocation stays until a person makes room, or changes or repairs its job. */
 export function isStranded({ reason: { code } }: Stay): boolean {
-  return (classOf(code) === "obstacle" || classOf(code) === "jobFile") && code !== "opted-out";
+  return classOf(code) === "obstacle" || classOf(code) === "jobFile";
 }
 
-function wasMovedOptionally(entry: BlockedMove | undefined, { actions, move }: Ledger): boolean {
-  const moves = [...actions.filter(({ isDryRun }) => !isDryRun), move ?? []].flat();
+function wasMovedOptionally(entry: BlockedMove | undefined, { actions, moves: open }: Ledger): boolean {
+  const moves = [...actions.filter(({ isDryRun }) => !isDryRun), ...open.filter(({ phase }) => phase !== "marked")];
   return moves.some(({ allocationId, goal }) => allocationId === entry?.allocationId && isOptional(goal));
 }
 

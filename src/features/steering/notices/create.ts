@@ -50,11 +50,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
     guard,
     moveLimit: () => planner.limit.value,
     stays: () => rounds.stays,
-    misplaced: () => [
-      ...planner.stays().filter((stay) => isMisplaced(stay, ranks.targetOf(stay.policy ?? ""))),
-      // The other stays are those of evacuations.
-      ...(placement.settings.eligibility === "on" ? rounds.stays.filter(({ goal }) => goal === undefined) : []),
-    ],
+    misplaced: () => planner.stays().filter((stay) => isMisplaced(stay, ranks.targetOf(stay.policy ?? ""))),
     ...leader,
   });
   const failovers = new Failovers({

@@ -15,12 +15,11 @@ const WAIT_MS = 180_000;
 /** An entry also ends when its job or group is gone. It stays if Nomad cannot be read. */
 export async function reviewFailedReplacements(
   before: readonly FailedReplacement[],
-  { move, replacing = [] }: Ledger,
+  { moves }: Ledger,
   tracker: ReplacementReader,
   { nowMs, signal }: { nowMs: number; signal: AbortSignal },
 ): Promise<FailedReplacement[]> {
-  const added = replacing
-    .concat(move ?? [])
+  const added = moves
     .filter(({ hasFailed, isLingering }) => hasFailed === true || isLingering === true)
     .filter(({ allocationId }) => !before.some((known) => known.allocationId === allocationId))
     .map(({ namespace, jobId, group, allocationId, node, served, atMs, hasFailed }) => ({

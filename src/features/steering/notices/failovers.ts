@@ -87,7 +87,9 @@ export class Failovers {
     const isRanked = policies.every((one) => targetOf(one) !== undefined && areRanksShown(one));
     // The leader checks no job during a move.
     const isQuiet =
-      isRanked && ledger.move === undefined && jobs.every(({ state }) => state === "placed" || state === "stuck");
+      isRanked &&
+      ledger.moves.every(({ phase }) => phase !== "stopping") &&
+      jobs.every(({ state }) => state === "placed" || state === "stuck");
     const quietSinceMs = this.#quietSinceMs.get(selector) ?? clock.monoMs();
     if (isQuiet) this.#quietSinceMs.set(selector, quietSinceMs);
     else this.#quietSinceMs.delete(selector);

@@ -72,7 +72,7 @@ function progressOf(
   if (groups.length === 0) return undefined;
   const isOwn = ({ group, goal, ...name }: AllocationMove) =>
     jobKey(name) === jobKey(job) && groups.some(([one]) => one === group) && (goal === undefined || isUrgent(goal));
-  if ((ledger.replacing ?? []).concat(ledger.move ?? []).some(isOwn))
+  if (ledger.moves.some(isOwn))
     return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
   const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");
   const stay = waiting ?? stays[0];

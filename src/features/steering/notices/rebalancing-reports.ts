@@ -92,8 +92,8 @@ export class RebalancingReports {
 }
 
 /** A failed replacement can stay in the ledger for an hour, and has a notice of its own. */
-function isMoving({ move, marked = [], replacing = [] }: Ledger): boolean {
-  return replacing.concat(move ?? [], marked).some(({ goal, hasFailed }) => isRebalancing(goal) && hasFailed !== true);
+function isMoving({ moves }: Ledger): boolean {
+  return moves.some(({ goal, hasFailed }) => isRebalancing(goal) && hasFailed !== true);
 }
 
 /** The job that has waited longest comes first. A new leader keeps all entries, because it has no stays at first. */

@@ -53,8 +53,9 @@ export function withAttempt(move: NextMove): Attempt[] {
   const { allocation, group, client, policy, rank, goal } = candidate;
   const { namespace, jobId, version: jobVersion } = observed.job;
   const last = attemptOf(move, goal.tries);
-  const review = { ...observed, goal, layout: layoutOf(allocation.group, observed) as Review["layout"] };
-  const { shortOfGoal, choices } = chancesOf(client, review);
+  const wasIneligible = candidate.leaveMode !== undefined;
+  const layout = layoutOf(allocation.group, observed, { ignoresPolicy: wasIneligible }) as Review["layout"];
+  const { shortOfGoal, choices } = chancesOf(client, { ...observed, goal, layout });
   const attempt: Attempt = {
     namespace,
     jobId,
@@ -66,6 +67,7 @@ export function withAttempt(move: NextMove): Attempt[] {
     allocationId: allocation.id,
     clientId: client.id,
     rank,
+    ...(wasIneligible && { wasIneligible }),
     target: targets[0] ?? "",
     ...omitUndefined({ serviceId: observed.targetOf(policy)?.id, missedAtMs: last?.missedAtMs }),
     ...(last?.hasFailed && goal.urgency !== "urgent" && { hasFailed: true }),
@@ -108,7 +110,10 @@ function originOf({ clientId, rank }: Attempt, { clients, layout }: Review): Sta
 
 /** Updates a record, and returns undefined if it says nothing about further moves. */
 export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt | undefined {
-  const [goal, layout] = [goalNamed(attempt.goal), layoutOf(attempt.group, observed)];
+  const [goal, layout] = [
+    goalNamed(attempt.goal),
+    layoutOf(attempt.group, observed, { ignoresPolicy: attempt.wasIneligible }),
+  ];
   if (goal === undefined || layout?.group.rulesHash !== attempt.rulesHash) return undefined;
   const review = { ...observed, goal, layout };
   const poorClients = attempt.poorClients.filter(({ atMs }) => ageOf(atMs, observed.nowMs) < REST_MS);
@@ -118,7 +123,10 @@ export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt 
 
 /** Returns whether the move has reached its goal, or undefined while that is not known. */
 export function hasGained(attempt: Attempt, observed: ObservedJob): boolean | undefined {
-  const [goal, layout] = [goalNamed(attempt.goal), layoutOf(attempt.group, observed)];
+  const [goal, layout] = [
+    goalNamed(attempt.goal),
+    layoutOf(attempt.group, observed, { ignoresPolicy: attempt.wasIneligible }),
+  ];
   const { result } = goal && layout ? judge(attempt, { ...observed, goal, layout }) : attempt;
   return result === "open" ? undefined : result === "gain";
 }

@@ -7,6 +7,7 @@ import type { Verdict } from "../moves/stay-reason.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import {
+  type Cluster,
   followModeOf,
   isConsidered,
   isSingle,
@@ -16,18 +17,15 @@ import {
   rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
-import { gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
-import type { Layout } from "./measures.js";
+import { FAULTY, gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
+import { faultyClients, type Layout } from "./measures.js";
 import { createRuleCheck, type JobLayout } from "./jobs/own-blocks.js";
 
-export interface ObservedJob extends JobLayout {
+export interface ObservedJob extends JobLayout, Cluster {
   job: MovableJob;
   /** The list includes the allocations that have ended. */
   all: readonly GroupAllocation[];
   allRanked: readonly RankedAllocation[];
-  clients: readonly RankedClient[];
-  /** The IDs of the bad and the unresponsive clients. */
-  avoided: ReadonlySet<string>;
   scopeOf: (policy: string) => Reach;
   /** Returns undefined while the policy or its target cannot be read. */
   targetOf: (policy: string) => TargetState | undefined;
@@ -51,6 +49,10 @@ interface Comparison extends ObservedJob {
   usable: readonly RankedClient[];
   scope: Reach;
 }
+
+const NO_NODE_LEFT: Candidate["choice"] = {
+  stay: { code: "no-room", obstacles: ["all others are faulty, unresponsive or ineligible"] },
+};
 
 /** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
 export function candidatesOf(observed: ObservedJob, usable: readonly RankedClient[]): Candidate[] {
@@ -80,6 +82,11 @@ function candidatesIn(
   const byClient = groupByKey(used, ({ id }) => id);
   const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
   const shortfallsOf = (ranked: RankedAllocation) => {
+    if (ranked.leaveMode) {
+      const measure = { goal: FAULTY, ...faultyClients(layout) };
+      const choice = choose(ranked, measure, usable, { ...observed, countOn, usable, scope: scopeOf(NO_POLICY) });
+      return [{ goal: FAULTY, isDryRun: ranked.leaveMode === DRY_RUN, choice: choice ?? NO_NODE_LEFT, change: -1 }];
+    }
     const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
     return measures.flatMap((measure) => {
       const { goal } = measure;
@@ -109,12 +116,14 @@ function candidatesIn(
 export function layoutOf(
   groupName: string,
   { job, live, clients, avoided, valuesOf }: ObservedJob,
+  { ignoresPolicy = false } = {},
 ): Layout<RankedClient> | undefined {
   const group = job.groups.get(groupName);
   const used = live
     .filter((one) => one.group === groupName)
     .flatMap(({ clientId }) => clients.find(({ id }) => id === clientId) ?? []);
-  return group && { group, policy: policiesOf(group)[0] ?? NO_POLICY, used, avoided, valuesOf };
+  const [policy = NO_POLICY] = group && !ignoresPolicy ? policiesOf(group) : [];
+  return group && { group, policy, used, avoided, valuesOf };
 }
 
 /** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */

@@ -23,8 +23,8 @@ export interface Goal {
   side?: Side;
   /** The code of the reason to stay if no target has room. */
   noRoom: "no-room-on-better-nodes" | "no-room-on-far-nodes" | "no-room-to-rebalance";
-  /** Says in the history why the allocation was moved. */
-  why: (moved: RankedAllocation) => string;
+  /** Says in the history why the allocation was moved, unless the history has that already. */
+  why: (moved: RankedAllocation) => string | undefined;
   /** Says what is wrong with a group whose zones can look even. */
   note?: string;
 }
@@ -47,18 +47,21 @@ const EVENING_OUT: Tries = { limit: 3, hasRests: true };
 
 const hadRank = ({ rank, policy }: RankedAllocation) => `Its node had rank ${rank} by policy ${policy}.`;
 
+/** No allocation runs on a poor or refused client, or on a bad one that IBRL has made ineligible. */
+export const FAULTY: Goal = {
+  name: "faulty",
+  label: "poor or refused node",
+  measure: measures.faultyClients,
+  urgency: "urgent",
+  wait: "allocation",
+  tries: OFF_FAULTY,
+  noRoom: "no-room-on-better-nodes",
+  why: (moved) => (moved.leaveMode ? undefined : hadRank(moved)),
+};
+
 /** The most important goal comes first. */
 export const GOALS: readonly Goal[] = [
-  {
-    name: "faulty", // No allocation runs on a poor or refused client.
-    label: "poor or refused node",
-    measure: measures.faultyClients,
-    urgency: "urgent",
-    wait: "allocation",
-    tries: OFF_FAULTY,
-    noRoom: "no-room-on-better-nodes",
-    why: hadRank,
-  },
+  FAULTY,
   {
     name: "near", // At least half of the group runs in the target's zone.
     label: "too few near the target",
@@ -114,7 +117,7 @@ export const GOALS: readonly Goal[] = [
   },
 ];
 
-/** An evacuation has no goal, and a leader of a later release can store an unknown one. */
+/** A leader of a later release can store an unknown one. */
 export function goalNamed(name: string | undefined): Goal | undefined {
   return GOALS.find((goal) => goal.name === name);
 }

@@ -3,11 +3,10 @@ import type { MoveCount } from "../../placement/leader/leader-report.js";
 import type { LedgerAction } from "../ledger.js";
 import { GOALS } from "./goals.js";
 
-const EVACUATION = "evacuation";
 const FINAL_OUTCOMES = ["done", "missed", "failed"] satisfies LedgerAction["outcome"][];
 
 /** Every series begins at 0, because Prometheus sees no increase in the first sample of a series. */
-export const NO_MOVES: readonly MoveCount[] = [EVACUATION, ...GOALS.map(({ name }) => name)].flatMap((goal) =>
+export const NO_MOVES: readonly MoveCount[] = GOALS.flatMap(({ name: goal }) =>
   FINAL_OUTCOMES.map((outcome) => ({ goal, outcome, count: 0 })),
 );
 
@@ -21,7 +20,7 @@ export function countEndedMoves(
   const counted = new Set(before.filter(hasEnded).map(({ allocationId }) => allocationId));
   const ended = after.filter((one) => hasEnded(one) && !counted.has(one.allocationId));
   return counts.map((one) => {
-    const added = ended.filter(({ goal = EVACUATION, outcome }) => goal === one.goal && outcome === one.outcome);
+    const added = ended.filter(({ goal, outcome }) => goal === one.goal && outcome === one.outcome);
     return { ...one, count: one.count + added.length };
   });
 }

@@ -1,4 +1,4 @@
-/** Finds the next allocation to move, among the jobs that follow the ranks or are rebalanced. */
+/** Finds the next allocation to move, among the jobs that follow the ranks, are rebalanced or leave faulty nodes. */
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
@@ -14,6 +14,8 @@ import { MoveLimit } from "../moves/move-limit.js";
 import { MoveSpacing, type MoveSpacingDeps } from "../moves/move-spacing.js";
 import type { AllocationMove, Attempt, DryRunRecord, Following, Ledger, StoredMove } from "../ledger.js";
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
+import { avoidedClients } from "../round/node-conditions.js";
 import type { Round } from "../round/round.js";
 import { hasGained, reviewAttempt, withAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
@@ -23,9 +25,9 @@ import { isOptional } from "./goals.js";
 import { inOrderOfWorth, storedStay } from "./jobs/stored-stays.js";
 import { JobClients } from "./jobs/job-clients.js";
 import {
+  type Cluster,
   followModeOf,
   isSingle,
-  minHealthyOthers,
   movableAllocations,
   NO_POLICY,
   policiesOf,
@@ -72,7 +74,7 @@ interface Search {
   avoided: ReadonlySet<string>;
   /** The clients that are not avoided. */
   usable: readonly RankedClient[];
-  moves: PastMoves;
+  past: PastMoves;
   attempts: readonly Attempt[];
   dryRuns: readonly DryRunRecord[];
   signal: AbortSignal;
@@ -84,6 +86,14 @@ type JobCheck = Pick<Proposal, "observed" | "guard" | "plans">;
 /** These limits keep the ledger far below the size limit of a KV value. */
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 2_000;
+/** With these reasons, nothing is in an allocation's way. */
+const UNDER_WAY = new Set<StayReason["code"]>([
+  "moving",
+  "queued",
+  "too-many-replacements",
+  "dry-run",
+  "dry-run-queued",
+]);
 
 export class MovePlanner implements MoveSearch, MoveJudge {
   readonly limit = new MoveLimit();
@@ -97,7 +107,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   readonly #jobClients = new JobClients();
   readonly #jobs: MovableJobs;
   /** What the last search has seen. */
-  #cluster: Pick<ObservedJob, "clients" | "avoided"> = { clients: [], avoided: new Set() };
+  #cluster: Cluster = { clients: [], avoided: new Set(), ineligible: new Map() };
 
   constructor(private readonly deps: MovePlannerDeps) {
     this.#turns = new JobTurns({
@@ -130,6 +140,12 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     return this.#staysOf({ isDryRun: false });
   }
 
+  /** Returns the allocations that cannot leave their ineligible nodes, also in a dry run. */
+  staysOnIneligibleNodes(): Stay[] {
+    const stays = [false, true].flatMap((isDryRun) => this.#staysOf({ isDryRun }));
+    return stays.filter(({ ineligibleNode, reason }) => ineligibleNode && !UNDER_WAY.has(reason.code));
+  }
+
   /** The jobs that had opted in at the last search. */
   get jobs(): Pick<MovableJobs, "names" | "get"> {
     return this.#jobs;
@@ -153,28 +169,28 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     return goal !== undefined && (isGain === undefined ? isBack : !isGain);
   }
 
-  async findNextMove(
-    round: Round,
-    avoided: ReadonlySet<string>,
-    mayCheck: (job: JobName) => boolean,
-  ): Promise<MoveStep> {
+  async findNextMove(round: Round, mayCheck: (job: JobName) => boolean): Promise<MoveStep> {
     const { ledger, datacenter, conditions, signal } = round;
-    const { following: stored, ...moves } = ledger;
+    const { following: stored, ...past } = ledger;
+    const avoided = avoidedClients(conditions.nodes.values());
+    const ineligible = ineligibleClients(round);
     const ranked = this.deps.ranks();
     this.#waits.resumeKnown({ hasRanks: ranked !== undefined });
-    const jobs = await this.#jobs.list(signal);
-    if (ranked === undefined && this.#jobs.rebalanced.size === 0) {
+    const jobs = await this.#jobs.list(ineligible.size > 0, signal);
+    // If the last job without ranks has just left the list, one more search clears its reasons from the ledger.
+    const hasWaits = this.#waits.all().some(({ candidate }) => candidate.policy === NO_POLICY);
+    if (ranked === undefined && this.#jobs.withoutRanks.size === 0 && !hasWaits) {
       this.pauseWaits();
       return {};
     }
     const clients = ranked ?? (await this.#rebalancer.unrankedClients(datacenter, signal));
-    this.#cluster = { clients, avoided };
+    this.#cluster = { clients, avoided, ineligible };
     this.#waits.retain(jobs);
     this.#health.observe(clients, conditions.nodes);
     const targets = clients.filter(({ id, isSchedulable }) => isSchedulable && this.#rebalancer.mayBeTarget(id));
     if (this.#resting.observe(targets.map(({ id }) => id))) this.#rebalancer.noteNewTarget();
-    const { replacing = [] } = moves;
-    this.limit.update(this.#jobs.movingCount, withoutFailedOptional(replacing), this.deps.clock.nowMs());
+    const { moves } = past;
+    this.limit.update(this.#jobs.movingCount, withoutFailedOptional(moves), this.deps.clock.nowMs());
     for (const name of this.#jobClients.withNewRanks(jobs, clients)) this.#turns.makeDue(name);
     const keys = new Set(jobs.map(jobKey));
     const isListed = (name: JobName) => keys.has(jobKey(name));
@@ -183,7 +199,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       clients,
       avoided,
       usable: clients.filter(({ id }) => !avoided.has(id)),
-      moves,
+      past,
       attempts: (stored?.groupAttempts ?? []).filter(isListed),
       dryRuns: (stored?.dryRuns ?? []).map((one) => (isListed(one) ? one : { ...one, waiting: [] })),
       signal,
@@ -196,10 +212,13 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const found = this.#turns.find(jobs, check, {
       hasTurn: (name) =>
         mayCheck(name) &&
-        this.#needsCheck(name, replacing) &&
-        (ranked !== undefined || this.#jobs.rebalanced.has(jobKey(name))) &&
-        hasTurn(name, moves, this.limit.value, this.deps.clock.nowMs()),
-      goesFirst: (name) => this.#jobClients.runsOnAny(name, avoided),
+        this.#needsCheck(name, moves) &&
+        (ranked !== undefined || this.#jobs.withoutRanks.has(jobKey(name))) &&
+        hasTurn(name, past, this.limit.value, this.deps.clock.nowMs()),
+      // Jobs whose calls keep timing out would otherwise take every turn.
+      goesFirst: (name) =>
+        this.#jobClients.runsOnAny(name, avoided) &&
+        this.#waits.of(name).every(({ reason }) => reason.code !== "call-failed"),
     });
     // A timeout ends the search, because the next job could take as long. The round still writes what it has learnt.
     const step = await found.catch((error: unknown) => {
@@ -208,22 +227,22 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       return undefined;
     });
     // All moves have ended. Their success does not predict that of the next failover's moves, so the limit starts again.
-    if (step === undefined && replacing.length === 0) this.limit.reset();
+    if (step === undefined && moves.length === 0) this.limit.reset();
     const following = this.#followingAfter(search);
     if (step !== undefined) return { ...step, following };
     return stored === undefined && following.stays.length === 0 ? {} : { following };
   }
 
   /**
-   * A job that follows the ranks always needs its check, because its moves can be urgent. Any other job is skipped while it
-   * rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next free place at once.
+   * A job that follows the ranks or runs on an ineligible node needs its check, because its moves can be urgent. Any other
+   * job is skipped while it rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next free place at once.
    */
-  #needsCheck(name: JobName, replacing: readonly AllocationMove[]): boolean {
+  #needsCheck(name: JobName, moves: readonly AllocationMove[]): boolean {
     const job = this.#jobs.cached(name);
     if (job === undefined || [...job.groups.values()].some(followModeOf)) return true;
+    if (this.#jobClients.runsOnAny(name, this.#cluster.ineligible)) return true;
     const lacksPlace = ({ candidate, reason }: Wait) =>
-      reason.code === "too-many-replacements" &&
-      reasonInLimit(candidate.goal, replacing, this.limit.value) !== undefined;
+      reason.code === "too-many-replacements" && reasonInLimit(candidate.goal, moves, this.limit.value) !== undefined;
     return !this.#resting.has(job) && !this.#waits.of(name).some(lacksPlace);
   }
 
@@ -255,7 +274,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const { observed } = check;
     const { usable } = search;
     const undecided = this.#waits.of(name).filter(({ candidate }) => {
-      if (candidate.goal.wait !== "allocation") return false;
+      if (candidate.goal.wait !== "allocation" || candidate.leaveMode) return false;
       const rankNow = search.clients.find(({ id }) => id === candidate.client.id)?.ranks.get(candidate.policy);
       const isLive = observed.live.some(({ id }) => id === candidate.allocation.id);
       return isLive && mayHaveBetterClient(candidate, rankNow, observed.job, usable, this.#scopeOf(candidate.policy));
@@ -304,15 +323,13 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   }
 
   #observe(job: ObservedJob["job"], all: ObservedJob["all"]): ObservedJob {
-    const { clients, avoided } = this.#cluster;
     const live = all.filter(({ isLive }) => isLive);
     return {
       job,
       all,
       live,
-      allRanked: movableAllocations(job, live, clients, avoided),
-      clients,
-      avoided,
+      allRanked: movableAllocations(job, live, this.#cluster),
+      ...this.#cluster,
       scopeOf: (policy) => this.#scopeOf(policy),
       targetOf: (policy) => this.#targetOf(policy),
       valuesOf: this.deps.valuesOf,
@@ -354,7 +371,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   #moveOf(candidate: Candidate, { served }: SafeStop, { namespace, jobId }: JobName): AllocationMove {
     const { allocation, client, goal } = candidate;
     return {
-      kind: "rank",
+      phase: "stopping",
       node: client.node ?? client.id,
       namespace,
       jobId,
@@ -364,7 +381,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       isStopped: false,
       ...(served && { served }),
       goal: goal.name,
-      rankReason: goal.why(candidate),
+      ...omitUndefined({ rankReason: goal.why(candidate) }),
       ...(isSingle(candidate) && { isSingle: true }),
       ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),
     };
@@ -374,21 +391,26 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   #noteFailure(name: JobName, reason: StayReason): void {
     const waiting = this.#waits.of(name);
     if (waiting.length > 0 && waiting.every((one) => !isDeepStrictEqual(one.reason, reason)))
-      this.deps.logger.warn(
-        { namespace: name.namespace, job: name.jobId, reason },
-        "cannot move a job's allocations to better ranks",
-      );
+      this.deps.logger.warn({ namespace: name.namespace, job: name.jobId, reason }, "cannot move a job's allocations");
     for (const one of waiting) one.reason = reason;
   }
 }
 
+/** An allocation is not moved off a node whose network has recovered. */
+function ineligibleClients({ mode, ledger, conditions }: Round): Cluster["ineligible"] {
+  const notes = ledger.notes.filter(
+    ({ node, phase }) => mode !== "off" && phase === "ineligible" && conditions.nodes.get(node)?.condition === "bad",
+  );
+  return new Map(notes.map((note) => [note.clientId, note]));
+}
+
 function proposedStop(
-  { allocation, group, isOnFaultyNode }: RankedAllocation,
+  { allocation, isOnFaultyNode }: RankedAllocation,
   avoided: ReadonlySet<string>,
   { mayMark }: MovePlannerDeps["marker"],
 ): ProposedStop {
   // Other allocations on the same node may count as healthy. Otherwise, if two of three ran on a bad node, neither could
   // ever leave it.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-  return { allocation, isOnFaultyNode, avoided: otherAvoided, minHealthyOthers: minHealthyOthers(group), mayMark };
+  return { allocation, isOnFaultyNode, avoided: otherAvoided, mayMark };
 }

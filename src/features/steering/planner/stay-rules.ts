@@ -1,6 +1,6 @@
 /**
- * Has the rules against a move that the planner has found, in the order in which they are asked. A rule that must also hold
- * for an evacuation belongs in moves/allocation-rules.ts. Calls reject with NomadError.
+ * Lists every rule against a move, in the order in which they are asked. The stop guard asks those of
+ * moves/allocation-rules.ts again, with a fresh reading of health. Calls reject with NomadError.
  */
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { AllocationMove, Attempt, DryRunRecord, Ledger } from "../ledger.js";
@@ -24,7 +24,7 @@ import type { Rebalancer } from "./rebalance/rebalancer.js";
 import type { Room } from "./room.js";
 import type { Wait } from "./waits.js";
 
-export type PastMoves = Pick<Ledger, "replacing" | "lastFailure" | "lastOptionalFailure">;
+export type PastMoves = Pick<Ledger, "moves" | "lastFailure" | "lastOptionalFailure">;
 
 /** Holds a move that would bring a gain, and all that a rule may read. */
 export interface Proposal extends Timing {
@@ -36,7 +36,7 @@ export interface Proposal extends Timing {
   targets: readonly string[];
   attempts: readonly Attempt[];
   dryRuns: readonly DryRunRecord[];
-  moves: PastMoves;
+  past: PastMoves;
   /** This many moves may wait for their replacements at once. */
   limit: number;
   isPaused: boolean;
@@ -174,18 +174,18 @@ export function withoutFailedOptional(moves: readonly AllocationMove[]): Allocat
 }
 
 /** The cause of a failed replacement, such as an unreachable registry, can make the next replacement fail too. */
-function reasonToAwaitReplacements({ candidate, moves, limit, observed }: Proposal): StayReason | undefined {
-  const { replacing = [], lastFailure, lastOptionalFailure } = moves;
+function reasonToAwaitReplacements({ candidate, past, limit, observed }: Proposal): StayReason | undefined {
+  const { moves, lastFailure, lastOptionalFailure } = past;
   const { isOnFaultyNode, goal } = candidate;
   // A group of one is down during its move, so it waits for all earlier urgent replacements. On a faulty node, it waits only for
   // those that have failed or belong to another group of one.
-  const awaited = replacing.find(
+  const awaited = moves.find(
     (move) => !isOptional(move.goal) && (!isOnFaultyNode || move.isSingle === true || move.hasFailed === true),
   );
   if (isSingle(candidate) && awaited !== undefined) return { code: "other-replacement", jobId: awaited.jobId };
   if (isOnFaultyNode) return undefined;
   const isUrgent = goal.urgency === "urgent";
-  const tooMany = reasonInLimit(goal, replacing, limit);
+  const tooMany = reasonInLimit(goal, moves, limit);
   if (tooMany !== undefined) return tooMany;
   const optionalPause = isUrgent ? undefined : pauseAfter(lastOptionalFailure, observed.nowMs);
   return pauseAfter(lastFailure, observed.nowMs) ?? (optionalPause && { ...optionalPause, isOptional: true });
@@ -194,12 +194,12 @@ function reasonToAwaitReplacements({ candidate, moves, limit, observed }: Propos
 /** Returns a reason if so many moves await their replacements that none can begin for this goal. */
 export function reasonInLimit(
   { urgency }: Goal,
-  replacing: readonly AllocationMove[],
+  moves: readonly AllocationMove[],
   limit: number,
 ): StayReason | undefined {
   const isUrgent = urgency === "urgent";
-  const { length: count } = isUrgent ? withoutFailedOptional(replacing) : replacing;
-  const allowed = !isUrgent && replacing.some(({ hasFailed }) => hasFailed) ? MIN_LIMIT : limit;
+  const { length: count } = isUrgent ? withoutFailedOptional(moves) : moves;
+  const allowed = !isUrgent && moves.some(({ hasFailed }) => hasFailed) ? MIN_LIMIT : limit;
   const reserved = urgency === "rebalancing" ? RESERVED_MOVES : 0;
   return count + reserved >= allowed ? { code: "too-many-replacements", count } : undefined;
 }
@@ -231,9 +231,9 @@ export function pauseAfter(failure: Ledger["lastFailure"], nowMs: number) {
  * Returns true if the job awaits no replacement of its own, and fewer than `limit` other moves await theirs. A failed
  * move off a healthy node does not count toward the limit, so that it cannot keep another job on a faulty node.
  */
-export function hasTurn(name: JobName, { replacing = [] }: PastMoves, limit: number, nowMs: number): boolean {
+export function hasTurn(name: JobName, { moves }: PastMoves, limit: number, nowMs: number): boolean {
   const takesPlace = (move: AllocationMove) =>
     !isOverdue(move, nowMs) && (move.hasFailed !== true || move.isOffFaultyNode === true);
-  const awaited = replacing.filter(takesPlace);
+  const awaited = moves.filter(takesPlace);
   return awaited.length < limit && !awaited.some((move) => jobKey(move) === jobKey(name));
 }

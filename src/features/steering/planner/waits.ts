@@ -15,7 +15,7 @@ import { isWellPlaced, type StayReason } from "../moves/stay-reason.js";
 import { RANK } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate } from "./candidates.js";
-import { NO_POLICY } from "./jobs/movable-groups.js";
+import { nameOf, NO_POLICY } from "./jobs/movable-groups.js";
 
 export interface WaitsDeps {
   /** Returns undefined while the policy or its target cannot be read. */
@@ -80,6 +80,7 @@ export class Waits {
       group: candidate.allocation.group,
       policy: candidate.policy,
       isOnFaultyNode: candidate.isOnFaultyNode,
+      ineligibleNode: candidate.leaveMode && nameOf(candidate.client),
       reason: state.name === "counting" ? reason : { code: state.name },
     }));
     return groupBy(stays, ({ allocationId }) => allocationId).map(

@@ -35,7 +35,7 @@ export async function addToArchive(
   const key = archiveKey(datacenter);
   const { value: entry } = await consul.kvGet(key, options);
   const actions = withArchive(entry?.value, added).slice(-MAX_ARCHIVED_ACTIONS);
-  const value = gzipSync(encodeLedger({ notes: [], actions }));
+  const value = gzipSync(encodeLedger({ notes: [], moves: [], actions }));
   return consul.kvPut(key, value, { ...options, cas: entry?.modifyIndex ?? "0" });
 }
 

@@ -64,7 +64,9 @@ export class Loans {
     const { nomad } = this.world;
     const ledger = await this.world.ledger();
     // A move counts as a miss for as long as it is open, as it is while its replacement has a warning.
-    const open = new Set(ledger?.replacing?.map(({ allocationId }) => allocationId));
+    const open = new Set(
+      ledger?.moves.filter(({ phase }) => phase === "replacing").map(({ allocationId }) => allocationId),
+    );
     const attempts = (ledger?.following?.groupAttempts ?? []).filter(({ allocationId }) => !open.has(allocationId));
     const missed = attempts.find(({ allocationId, misses }) => {
       const landed = nomad.allocations.find(({ placed }) => placed.id === allocationId)?.next;

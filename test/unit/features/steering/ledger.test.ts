@@ -2,7 +2,7 @@ import { randomUUID } from "node:crypto";
 import { encodeLedger, type Following, parseLedger } from "../../../../src/features/steering/ledger.js";
 
 function storeAndRead(stays: Following["stays"]) {
-  const value = Buffer.from(encodeLedger({ notes: [], actions: [], following: { stays } }));
+  const value = Buffer.from(encodeLedger({ notes: [], moves: [], actions: [], following: { stays } }));
   return { bytes: value.length, stays: parseLedger("ledger", value).following?.stays };
 }
 

@@ -359,7 +359,7 @@ describe("Watchdog", () => {
       const held = { node: "a", clientId: "id-a", atMs: 1, reason: "", clientIndex: 1, lastDrain: "", isDryRun: false };
       await kv.kvPut(
         ledgerKey("dc2"),
-        encodeLedger({ notes: [{ ...held, phase: "ineligible", ...entry }], actions: [] }),
+        encodeLedger({ notes: [{ ...held, phase: "ineligible", ...entry }], moves: [], actions: [] }),
       );
       expect((await runFor(30)).ineligibleClients).toMatchObject([{ cause, first: ["a"] }]);
     });

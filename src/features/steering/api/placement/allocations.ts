@@ -6,7 +6,6 @@ import { type JobName, launcherOf } from "../../../../agents/nomad/job-name.js";
 import { groupByKey } from "../../../../base/group-by.js";
 import type { Workload } from "../../../../beacon/records/record.js";
 import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js";
-import { movesIn } from "../../explain/leader-state.js";
 import type { AllocationMove, Ledger } from "../../ledger.js";
 import type { PageAllocation } from "./fields.js";
 
@@ -33,7 +32,7 @@ export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | un
     nodes.flatMap((view) => view.state?.record.workloads?.map((workload) => ({ ...workload, view })) ?? []),
     ({ namespace, job, taskGroup }) => groupKey({ namespace, jobId: launcherOf(job), group: taskGroup }),
   );
-  const moves = new Map(movesIn(ledger).map((move) => [groupKey(move), move]));
+  const moves = new Map(ledger?.moves.map((move) => [groupKey(move), move]));
   const done = ledger?.actions.filter(({ isDryRun }) => !isDryRun) ?? [];
   return (name: GroupName): LocatedAllocation[] => {
     const move = moves.get(groupKey(name));

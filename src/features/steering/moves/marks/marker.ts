@@ -10,7 +10,7 @@ import { jobKey, type JobName } from "../../../../agents/nomad/job-name.js";
 import { type Clock, waitAtMost } from "../../../../runtime/clock.js";
 import type { PauseReader } from "../../../placement/leader/pause.js";
 import { serviceIdPrefix } from "../../health/registries.js";
-import type { AllocationMove } from "../../ledger.js";
+import { type AllocationMove, inPhase } from "../../ledger.js";
 import type { Round } from "../../round/round.js";
 import { JOB_RECHECK_INTERVAL_MS } from "../job-turns.js";
 import type { MoveSearch } from "../move-step.js";
@@ -155,7 +155,7 @@ export class Marker {
   /** Ends the waits that the round rules out, and sweeps if that is due. A call that fails does not end the round. */
   async review(round: Round): Promise<void> {
     await this.#takingOver;
-    const recorded = new Set(round.ledger.marked?.map(({ allocationId }) => allocationId));
+    const recorded = new Set(inPhase(round.ledger, "marked").map(({ allocationId }) => allocationId));
     for (const move of this.moves) if (round.mode === "stopping" || !recorded.has(move.allocationId)) this.drop(move);
     if (this.deps.clock.monoMs() < this.#sweepAtMs) return;
     try {
@@ -251,12 +251,10 @@ export class Marker {
     this.drop(move);
   }
 
-  async #sweep({ ledger: { move, replacing = [] }, signal }: Round): Promise<void> {
+  async #sweep({ ledger: { moves }, signal }: Round): Promise<void> {
     const { consul, clock } = this.deps;
     this.mayMark = await consul.mayMark({ signal });
-    const stopped = [move ?? [], replacing]
-      .flat()
-      .filter(({ isStopped, allocationId }) => isStopped || allocationId === this.#lastStoppedId);
+    const stopped = moves.filter(({ isStopped, allocationId }) => isStopped || allocationId === this.#lastStoppedId);
     if (this.mayMark) await this.#removeMarks((mark) => !stopped.some((one) => isOf(one, mark)), signal);
     this.#sweepAtMs = clock.monoMs() + SWEEP_INTERVAL_MS;
   }

@@ -11,7 +11,7 @@ export class JobClients {
     this.#idsByJob.set(jobKey(name), clientIds);
   }
 
-  runsOnAny(name: JobName, clientIds: ReadonlySet<string>): boolean {
+  runsOnAny(name: JobName, clientIds: Pick<ReadonlySet<string>, "has">): boolean {
     return this.#idsByJob.get(jobKey(name))?.some((id) => clientIds.has(id)) === true;
   }
 

@@ -2,7 +2,7 @@
 import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { DRY_RUN, FOLLOW_META_KEY, type MoveMode } from "../../../../agents/nomad/steering/move-keys.js";
-import { DEFAULT_MIN_HEALTHY, riskOfMoving, tieToNode } from "../../moves/allocation-rules.js";
+import { reasonTooSmall, riskOfMoving, tieToNode } from "../../moves/allocation-rules.js";
 import type { GroupObstacle } from "../../moves/stay-reason.js";
 import { policyOfAttribute, RANK, type Rank, type RankedClient } from "../../ranks/rank.js";
 
@@ -18,6 +18,16 @@ export interface RankedAllocation {
   rank: Rank;
   /** The node's network is bad. A node that only breaks a rule, such as a price limit, is not faulty. */
   isOnFaultyNode: boolean;
+  /** Present if the allocation should leave because IBRL has made its node ineligible. It then has no policy, and a poor rank. */
+  leaveMode?: MoveMode;
+}
+
+export interface Cluster {
+  clients: readonly RankedClient[];
+  /** The IDs of the bad and the unresponsive clients. */
+  avoided: ReadonlySet<string>;
+  /** The bad clients that IBRL has made ineligible, if only in a dry run, by ID. */
+  ineligible: ReadonlyMap<string, { isDryRun: boolean }>;
 }
 
 /** Returns the policies whose ranks the group's affinities name. */
@@ -45,6 +55,11 @@ export function rebalanceModeOf(group: MovableGroup): MoveMode | undefined {
   const { length } = policiesOf(group);
   const isAsked = group.hasRebalanceKey || group.selection === "selected";
   return group.count > 1 && (length === 1 || (length === 0 && isAsked)) ? group.rebalanceMode : undefined;
+}
+
+/** Says whether the group leaves the nodes that IBRL has made ineligible. */
+export function leaveModeOf(group: MovableGroup): MoveMode | undefined {
+  return group.leavesBadHosts ? "true" : undefined;
 }
 
 /** Returns what keeps the group from being rebalanced, whether or not it has opted in. */
@@ -75,37 +90,30 @@ function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
   return job.isService && rebalanceModeOf(group) !== undefined && tieToNode(group) !== undefined;
 }
 
-function reasonTooSmall({ count, minHealthy: text }: MovableGroup): GroupObstacle | undefined {
-  if (text !== undefined && !/^\d+$/.test(text)) return { code: "invalid-min-healthy" };
-  const minHealthy = text === undefined ? undefined : Number(text);
-  return count > (minHealthy ?? 1) ? undefined : { code: "group-too-small", count, minHealthy };
-}
-
-/** Returns how many other allocations must be healthy. A low ibrl_min_healthy has no effect while the group is large. */
-export function minHealthyOthers({ count, minHealthy = "0" }: MovableGroup): number {
-  return Math.max(Number(minHealthy), Math.min(DEFAULT_MIN_HEALTHY, count - 1));
-}
-
 export function isSingle({ group }: RankedAllocation): boolean {
   return group.count === 1;
 }
 
-/** Returns the allocations of the groups that have opted in. The `avoided` clients are bad or unresponsive. */
+/** Returns the allocations of the groups that have opted in. */
 export function movableAllocations(
   job: MovableJob,
   allocations: readonly GroupAllocation[],
-  clients: readonly RankedClient[],
-  avoided: ReadonlySet<string>,
+  { clients, avoided, ineligible }: Cluster,
 ): RankedAllocation[] {
   const clientsById = new Map(clients.map((client) => [client.id, client]));
-  return allocations.flatMap((allocation) => {
+  return allocations.flatMap((allocation): RankedAllocation | [] => {
     const group = job.groups.get(allocation.group);
-    if (!allocation.isLive || group === undefined) return [];
+    const client = clientsById.get(allocation.clientId);
+    if (!allocation.isLive || group === undefined || client === undefined) return [];
+    const [note, mode] = [ineligible.get(client.id), leaveModeOf(group)];
+    if (note && mode) {
+      const leaveMode = note.isDryRun ? DRY_RUN : mode;
+      return { allocation, group, client, policy: NO_POLICY, rank: RANK.poor, isOnFaultyNode: true, leaveMode };
+    }
     if (!isConsidered(job, group) && !isTiedButRebalanced(job, group)) return [];
     const [policy = NO_POLICY] = policiesOf(group);
-    const client = clientsById.get(allocation.clientId);
-    const rank = client && rankOf(client, policy);
-    if (client === undefined || rank === undefined) return [];
+    const rank = rankOf(client, policy);
+    if (rank === undefined) return [];
     const isOnFaultyNode = followModeOf(group) !== undefined && rank >= RANK.poor && avoided.has(client.id);
     return { allocation, group, client, policy, rank, isOnFaultyNode };
   });

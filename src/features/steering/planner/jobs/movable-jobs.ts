@@ -1,4 +1,4 @@
-/** Keeps the jobs that follow the ranks or are rebalanced, and reads one again only after it has changed. Calls reject with NomadError. */
+/** Keeps the jobs that IBRL may move, and reads one again only after it has changed. Calls reject with NomadError. */
 import { isDeepStrictEqual } from "node:util";
 import type { NomadSteering } from "../../../../agents/nomad/steering/calls.js";
 import { jobKey, type JobName, toJobName } from "../../../../agents/nomad/job-name.js";
@@ -21,15 +21,17 @@ export class MovableJobs {
   names: readonly JobName[] = [];
   /** The number of those that are not in a dry run. */
   movingCount = 0;
-  /** The keys of those that ask or are selected to be rebalanced, for which they need no ranks. */
-  rebalanced: ReadonlySet<string> = new Set();
+  /** The keys of those that are rebalanced or leave ineligible nodes, for which they need no ranks. */
+  withoutRanks: ReadonlySet<string> = new Set();
   #listedAtMs = -Infinity;
   #selection = NO_SELECTION;
+  #hasIneligibleNodes = false;
   readonly #jobs = new Map<string, MovableJob>();
 
   constructor(private readonly deps: MovableJobsDeps) {}
 
-  async list(signal: AbortSignal): Promise<readonly JobName[]> {
+  /** A job that only leaves ineligible nodes is listed only while there is one, so that it costs nothing at rest. */
+  async list(hasIneligibleNodes: boolean, signal: AbortSignal): Promise<readonly JobName[]> {
     const { nomad, clock } = this.deps;
     const selection = this.deps.selection?.() ?? NO_SELECTION;
     if (!isDeepStrictEqual(selection, this.#selection)) {
@@ -37,17 +39,21 @@ export class MovableJobs {
       this.#listedAtMs = -Infinity;
       this.#jobs.clear();
     }
-    if (clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS) return this.names;
-    const all = await nomad.followingJobs({ selection, signal });
+    const isFresh = clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS;
+    if (isFresh && hasIneligibleNodes === this.#hasIneligibleNodes) return this.names;
+    const all = await nomad.followingJobs({ selection, withLeaving: hasIneligibleNodes, signal });
+    this.#hasIneligibleNodes = hasIneligibleNodes;
     retainJobs(
       this.#jobs,
       all.filter((one) => one.modifyIndex === this.#jobs.get(jobKey(one))?.modifyIndex),
     );
     // A namespace can have many jobs of which no group is selected. They cost no request until they change.
-    const listed = all.filter((one) => !one.isSelected || this.#mayMove(one));
+    const listed = all.filter((one) => !one.isSelected || one.isLeaving || this.#mayMove(one));
     this.names = listed.map(toJobName);
     this.movingCount = listed.filter(({ isDryRun }) => !isDryRun).length;
-    this.rebalanced = new Set(listed.filter((one) => one.hasRebalanceKey || one.isSelected).map(jobKey));
+    this.withoutRanks = new Set(
+      listed.filter((one) => one.hasRebalanceKey || one.isSelected || one.isLeaving).map(jobKey),
+    );
     this.#listedAtMs = clock.monoMs();
     return this.names;
   }

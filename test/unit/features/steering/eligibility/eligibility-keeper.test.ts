@@ -4,7 +4,7 @@ import { omitUndefined } from "../../../../../src/base/omit-undefined.js";
 import type { NodeView, DependencyOutage } from "../../../../../src/beacon/trust/node-view.js";
 import { maxIneligibleNodes } from "../../../../../src/features/steering/eligibility/eligibility-rules.js";
 import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";
-import {} from "../../../../../src/features/steering/ledger.js";
+import { actionsOf } from "../../../../../src/features/steering/ledger.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 import { SimulatedNetwork } from "../../../../harness/simulated-network.js";
 import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
@@ -341,15 +341,15 @@ describe("EligibilityKeeper: calls that Nomad refuses", () => {
     expect(await model.registry.metrics()).toContain('allocations_staying{reason="call-failed"} 1');
   });
 
-  test("moves the next job after ten minutes if a job becomes unreadable during its move", async () => {
-    const model = await withIneligibleNode(4, (m) => [
-      m.addJobOnNodes("a", [1, 2, 3]),
-      m.addJobOnNodes("b", [1, 2, 3]),
-    ]);
-    model.failures.set("read a", "permission");
-    await model.passSeconds(580);
+  test("moves the next job after 15 s if a job becomes unreadable during its move", async () => {
+    const model = await withIneligibleNode(4, (m) => {
+      for (const id of "ab") m.addJobOnNodes(id, [1, 2, 3]);
+      m.afterCall = () => {
+        if (m.calls.includes("stop a-2")) m.failures.set("read a", "permission");
+      };
+    });
     expect(model.calls.at(-1)).toBe("stop a-2");
-    await model.passSeconds(30);
+    await model.passSeconds(20);
     expect(model.calls.at(-1)).toBe("stop b-2");
   });
 });
@@ -600,13 +600,12 @@ describe("EligibilityKeeper: modes", () => {
     },
   );
 
-  test("in mode off, reads the ledger once and nothing else", async () => {
+  test("in mode off, writes nothing, and reads no job that only leaves bad nodes", async () => {
     const model = new EligibilityModel(4);
     model.setNode(3, "bad");
-    model.answers.nomad = false;
+    model.addJobOnNodes("a", [1, 2, 3]);
+    for (const request of ["read a", "list clients"]) model.failures.set(request, "unreachable");
     model.startLeader("off");
-    await model.passSeconds(1);
-    model.answers.consul = false;
     await model.passSeconds(600);
     expect(model.errors).toEqual([]);
     expect(model.kv.writes).toEqual([]);
@@ -639,9 +638,12 @@ describe("EligibilityKeeper: modes", () => {
     await model.passSeconds(600);
     model.setNode(3, "good");
     await model.passSeconds(310);
-    expect(await model.actions()).toEqual(["dry node-3 ineligible", "dry node-3 moved", "dry node-3 eligible"]);
+    const ledger = await model.ledger();
+    expect(actionsOf(ledger, ledger.following?.dryRuns)).toMatchObject(
+      ["ineligible", "moved", "eligible"].map((what) => ({ node: "node-3", what, isDryRun: true })),
+    );
     expect(model.calls).toEqual([]);
-    expect(model.log.map((line) => line.slice(0, 14))).toEqual(Array(3).fill("dry run: would"));
+    expect(model.log.map((line) => line.slice(0, 14))).toEqual(Array(2).fill("dry run: would"));
   });
 
   test("makes the node ineligible when the mode changes from dry-run to on", async () => {
@@ -655,13 +657,13 @@ describe("EligibilityKeeper: modes", () => {
   });
 });
 
-describe("Evacuator", () => {
+describe("a job with ibrl_leave_bad_hosts", () => {
   const stops = (model: EligibilityModel) => model.calls.filter((call) => call.startsWith("stop"));
   const becomeHealthy = (model: EligibilityModel) => {
     for (const { allocations } of model.jobs.values()) for (const one of allocations) one.isHealthy = one.isLive;
   };
 
-  test("moves one allocation at a time, across jobs and leader changes", async () => {
+  test("moves one allocation at a time, across leader changes, and holds up no other job", async () => {
     const model = await withIneligibleNode(4, (m) => [
       m.addJobOnNodes("a", [1, 2, 3, 3]),
       m.addJobOnNodes("b", [1, 2, 3]),
@@ -669,17 +671,14 @@ describe("Evacuator", () => {
     await model.passSeconds(100);
     model.startLeader();
     await model.passSeconds(100);
-    expect(stops(model)).toEqual(["stop a-2"]);
+    expect(stops(model)).toEqual(["stop a-2", "stop b-2"]);
     becomeHealthy(model);
     await model.passSeconds(100);
-    expect(stops(model)).toEqual(["stop a-2", "stop a-3"]);
-    becomeHealthy(model);
-    await model.passSeconds(100);
-    expect(stops(model)).toEqual(["stop a-2", "stop a-3", "stop b-2"]);
+    expect(stops(model)).toEqual(["stop a-2", "stop b-2", "stop a-3"]);
     expect((await model.actions()).filter((action) => action === "node-3 moved")).toHaveLength(3);
   });
 
-  test("lets an unhealthy replacement block its own group for good, and other groups for ten minutes", async () => {
+  test("lets an unhealthy replacement block its own group for good, and no other", async () => {
     const model = await withIneligibleNode(4, (m) => [
       m.addJobOnNodes("a", [1, 2, 3, 3]),
       m.addJobOnNodes("b", [1, 2, 3]),
@@ -690,7 +689,6 @@ describe("Evacuator", () => {
 
   test.each<{ title: string; prepare: (model: EligibilityModel) => unknown }>([
     { title: "has no meta", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { hasMeta: false }) },
-    { title: "has only one allocation elsewhere", prepare: (m) => m.addJobOnNodes("a", [1, 3, 3]) },
     { title: "finds no free capacity", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { hasRoom: false }) },
     { title: "lacks an allocation", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3], { count: 4 }) },
     { title: "has a canary", prepare: (m) => m.addJobOnNodes("a", [1, 2, 3, 4], { count: 3 }) },
@@ -728,7 +726,7 @@ describe("Evacuator", () => {
     { options: { group: { EphemeralDisk: { Migrate: true } } }, code: "sticky-disk" },
     { options: { version: 1 }, code: "update-failed" },
     { options: { version: 1, deployment: "running" }, code: "deploying" },
-    { options: { group: { Name: "renamed" } }, code: "group-removed" },
+    { options: { group: { Meta: { ibrl_min_healthy: "3" } } }, code: "group-too-small" },
   ])(
     "leaves a job with $options in place although one more allocation fits, and moves the next job",
     async ({ options, code }) => {
@@ -776,7 +774,7 @@ describe("Evacuator", () => {
       const model = await withIneligibleNode();
       crashAt(model, when);
       model.addJobOnNodes("a", [1, 2, 3]);
-      await model.passSeconds(10);
+      await model.passSeconds(35);
       model.startLeader();
       await model.passSeconds(100);
       expect(stops(model)).toEqual(["stop a-2"]);

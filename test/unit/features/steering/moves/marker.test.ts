@@ -50,7 +50,7 @@ async function markedCluster(shape?: Shape) {
 }
 
 /** The worst node is faulty and becomes ineligible. The jobs leave it by ibrl_leave_bad_hosts. */
-function evacuation(shape?: Shape) {
+function withIneligibleNode(shape?: Shape) {
   const { model } = cluster(shape);
   for (const job of model.jobs.values()) Object.assign(job, { hasMeta: true, followsRanks: false });
   model.setNode(WORST_NODE, "bad");
@@ -66,12 +66,12 @@ describe("Marker", () => {
   ])("waits for $waitS s after the mark if the shutdown_delay is $delayS s", async ({ delayS, waitS }) => {
     const { model } = await markedCluster({ group: { ShutdownDelay: delayS * SECOND_NS } });
     expect(model.marks.present).toEqual([{ node: "node-4", serviceId: LEAVING.serviceId }]);
-    expect((await model.ledger()).marked).toMatchObject([{ allocationId: LEAVING.id }]);
+    expect((await model.ledger()).moves).toMatchObject([{ allocationId: LEAVING.id, phase: "marked" }]);
     const seconds = await untilStopped(model);
     expect(seconds).toBeGreaterThanOrEqual(waitS);
     expect(seconds).toBeLessThanOrEqual(waitS + 5);
-    const { marked, move } = await model.ledger();
-    expect(marked).toBeUndefined();
+    const [move, ...others] = (await model.ledger()).moves;
+    expect([move?.isStopped || move?.phase === "stopping", others]).toEqual([true, []]);
     // The replacement must serve as well as the allocation did before its mark.
     expect(move?.served?.instances).toMatchObject([{ service: "web", level: 2 }]);
   });
@@ -203,7 +203,7 @@ describe("Marker", () => {
       return true;
     };
     await untilUnmarked(model);
-    expect((await model.ledger()).marked).toBeUndefined();
+    expect((await model.ledger()).moves).toMatchObject([{ phase: "stopping" }]);
     await model.passSeconds(120);
     expect(model.calls).toEqual([]);
   });
@@ -246,7 +246,7 @@ describe("Marker", () => {
   });
 
   test("lets an instance in maintenance leave a faulty node", async () => {
-    const model = evacuation();
+    const model = withIneligibleNode();
     model.marks.beginMaintenance("node-4", LEAVING.serviceId);
     await untilStopped(model);
     expect(model.marks.added).toEqual([]);
@@ -270,7 +270,7 @@ describe("Marker", () => {
   test("removes a mark whose record a leader of release 0.14 has dropped", async () => {
     const { model } = await markedCluster();
     model.killLeader();
-    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...(await model.ledger()), marked: undefined }));
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...(await model.ledger()), moves: [] }));
     model.startFollowingLeader();
     expect(await untilUnmarked(model)).toBeLessThanOrEqual(5);
   });
@@ -348,13 +348,13 @@ describe("Marker", () => {
   });
 
   test("marks an allocation that leaves an ineligible node", async () => {
-    const model = evacuation();
+    const model = withIneligibleNode();
     await untilMarked(model);
     expect(await untilStopped(model)).toBeGreaterThanOrEqual(20);
   });
 
   test("does not keep an allocation on a faulty node if its mark fails", async () => {
-    const model = evacuation();
+    const model = withIneligibleNode();
     model.marks.failures.set("add", "timeout");
     await secondsUntil(model, () => model.log.some((line) => line.includes("still in Consul's rotation")));
     expect(await untilStopped(model)).toBeLessThanOrEqual(1);
@@ -362,16 +362,15 @@ describe("Marker", () => {
 
   test("does not mark on a faulty node if that would restart the siblings", async () => {
     const template = { EmbeddedTmpl: '{{ range service "web" }}{{ end }}', ChangeMode: "restart" };
-    const model = evacuation({ group: { Tasks: [{ Name: "main", Templates: [template] }] } });
+    const model = withIneligibleNode({ group: { Tasks: [{ Name: "main", Templates: [template] }] } });
     await untilStopped(model);
     expect(model.marks.added).toEqual([]);
   });
 
-  test("removes a mark after two minutes if another job's evacuation holds up its stop", async () => {
-    const model = evacuation({ jobs: ["api", "shop"] });
-    await untilStopped(model);
-    expect(model.marks.present).toHaveLength(1);
-    expect(await untilUnmarked(model)).toBeLessThanOrEqual(110);
-    expect(stopsOf(model)).toHaveLength(1);
+  test("removes a mark after two minutes if a stale view holds up its stop", async () => {
+    const { model } = await markedCluster();
+    model.answers.view = false;
+    expect(await untilUnmarked(model)).toBeLessThanOrEqual(130);
+    expect(stopsOf(model)).toEqual([]);
   });
 });

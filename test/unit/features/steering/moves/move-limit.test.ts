@@ -1,6 +1,7 @@
 /** Tests in virtual time how many moves for a rank wait for their replacements at once. */
 import type { StoredMove } from "../../../../../src/features/steering/ledger.js";
 import { MoveLimit } from "../../../../../src/features/steering/moves/move-limit.js";
+import { inPhase } from "../../../../../src/features/steering/ledger.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
@@ -52,7 +53,7 @@ describe("MovePlanner with many jobs", () => {
     for (let i = 0; i < jobs; i++)
       model.addJobOnNodes(`job${i}`, [1, 2, 3], { hasMeta: false, followsRanks: true, group });
     model.startFollowingLeader();
-    const open = async () => (await model.ledger()).replacing ?? [];
+    const open = async () => inPhase(await model.ledger(), "replacing");
     /** Ends some of the open moves, and returns how many are open when the leader has filled the free places. */
     const openAfter = async (count: number, end: (jobId: string) => void) => {
       for (const { jobId } of (await open()).slice(0, count)) end(jobId);

@@ -13,12 +13,12 @@ async function afterFirstStop({
   onNodes = [3, 3, 3, 3, 3, 3],
   group = {} as object,
   isStandby = false,
-  isEvacuated = false,
+  isOffBadNode = false,
 }) {
   const model = new EligibilityModel(4);
   model.ranks = [1, 1, 3, 1];
   const job = model.addJobOnNodes("api", onNodes, {
-    followsRanks: !isEvacuated,
+    followsRanks: !isOffBadNode,
     group: {
       Affinities: rankAffinities("near"),
       Meta: { ibrl_min_healthy: "0" },
@@ -28,7 +28,7 @@ async function afterFirstStop({
     },
   });
   job.allocations.forEach((one, i) => (one.checks = isStandby && i === 0 ? DOWN : UP));
-  if (isEvacuated) model.setNode(3, "bad");
+  if (isOffBadNode) model.setNode(3, "bad");
   const startLeader = () => model.startFollowingLeader("on", 60_000);
   startLeader();
   const stops = () => job.allocations.length - onNodes.length;
@@ -37,9 +37,9 @@ async function afterFirstStop({
   replacement.checks = DOWN;
   const stateAfter = async (seconds: number) => {
     await model.passSeconds(seconds);
-    const { move, replacing, lastFailure } = await model.ledger();
+    const { moves, lastFailure } = await model.ledger();
     if (lastFailure !== undefined) return "failed";
-    return (move ?? replacing) === undefined ? "succeeded" : "open";
+    return moves.length === 0 ? "succeeded" : "open";
   };
   return { model, job, replacement, stops, startLeader, stateAfter };
 }
@@ -49,7 +49,7 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
     { title: "in Consul's registry" },
     { title: "in Nomad's registry", group: { Services: services("nomad") } },
     { title: "in a group of one", onNodes: [3] },
-    { title: "off a bad node", onNodes: [3, 3, 2, 4], isEvacuated: true },
+    { title: "off a bad node", onNodes: [3, 3, 2, 4], isOffBadNode: true },
   ])("makes one stop $title, and the next leader records a failure", async (options) => {
     const { stops, startLeader, stateAfter } = await afterFirstStop(options);
     startLeader();
@@ -97,7 +97,7 @@ describe("MoveTracker with a healthy replacement that does not serve", () => {
   test("a move of release 0.10 ends on health alone, and the group still loses no second allocation", async () => {
     const { model, stops, stateAfter } = await afterFirstStop({});
     const stored: unknown = JSON.parse(encodeLedger(await model.ledger()));
-    const dropNewFields = (key: string, value: unknown) => (key === "served" || key === "kind" ? undefined : value);
+    const dropNewFields = (key: string, value: unknown) => (key === "served" ? undefined : value);
     await model.kv.kvPut(ledgerKey("dc1"), JSON.stringify(stored, dropNewFields));
     expect(await stateAfter(400)).toBe("succeeded");
     expect(stops()).toBe(1);
@@ -111,7 +111,7 @@ describe("MoveTracker's deadline", () => {
     const stopped = made.job.allocations[0]!;
     stopped.fields = { ClientStatus: "running" };
     made.replacement.fields = { ClientStatus: "pending" };
-    const isLingering = async () => (await made.model.ledger()).replacing?.[0]?.isLingering === true;
+    const isLingering = async () => (await made.model.ledger()).moves[0]?.isLingering === true;
     return { ...made, isLingering, end: () => (stopped.fields = {}) };
   }
 
@@ -131,7 +131,7 @@ describe("MoveTracker's deadline", () => {
       shutdownS: 60,
       deadlineS: 420,
       group: { Services: [{}] },
-      isEvacuated: true,
+      isOffBadNode: true,
       onNodes: [3, 2, 4],
     },
   ])("begins when the old allocation has ended, with $title", async ({ shutdownS, deadlineS, ...options }) => {

@@ -440,6 +440,6 @@ describe("MoveTracker with a replacement that restarts", () => {
     ["critical", 1],
   ] as const)("a %s check leaves %i moves open", async (http, open) => {
     const model = await restart("running", [TEMPLATE, ...CRASH], { isHealthy: true, checks: { http } });
-    expect((await model.ledger()).replacing ?? []).toHaveLength(open);
+    expect((await model.ledger()).moves).toHaveLength(open);
   });
 });

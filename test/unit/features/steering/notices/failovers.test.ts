@@ -97,7 +97,7 @@ describe("Failovers in two whole controllers", () => {
 describe("Failovers with given stays", () => {
   const SELECTOR = "ledger[tag=rw]";
   const lagging = (reason: StayReason): Stay[] => [
-    { namespace: "default", jobId: "till", allocationId: "till-0", goal: "near", policy: "near", reason },
+    { namespace: "default", jobId: "till", allocationId: "till-0", group: "web", goal: "near", policy: "near", reason },
   ];
 
   /** Two policies share the target, which has just moved. Returns the stored lines after these minutes. */
@@ -108,7 +108,7 @@ describe("Failovers with given stays", () => {
     for (const [id, count] of Object.entries(jobs))
       model.addJobOnNodes(id, [1, 2, 3].slice(0, count), { followsRanks: true, group });
     const following = new MovableJobs({ nomad: model.nomad(), clock });
-    await following.list(signal);
+    await following.list(false, signal);
     clock.ms += 1_000;
     const lastMove = { selector: SELECTOR, atMs: clock.nowMs() };
     const places = hosts.map((node) => ({ node, zone: "west", how: "sidecar" as const, standIns: [] }));

@@ -15,6 +15,8 @@ describe("isMisplaced", () => {
       namespace: "shop",
       jobId: "till",
       allocationId: "1",
+      group: "web",
+      goal: "near",
       reason: { code: "no-room", obstacles: [] },
       ...fields,
     };

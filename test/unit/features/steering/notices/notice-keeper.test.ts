@@ -22,7 +22,7 @@ const FAILED_MOVE = {
   node: "node-1",
   atMs: 0,
   isStopped: true,
-  kind: "evacuation" as const,
+  phase: "replacing" as const,
   hasFailed: true,
 };
 const REFUSED: StayReason = { code: "call-failed", namespace: "default", error: "no" };
@@ -70,9 +70,10 @@ function cluster() {
       isNomadDown,
     }: World = {},
   ) => {
-    await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], replacing }));
+    await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], moves: replacing ?? [] }));
     const nomad = isNomadDown ? { job: unreachable, allocations: unreachable, client: unreachable } : model.nomad();
-    const stays = stay === undefined ? [] : [{ reason: stay, ...ALLOCATION, allocationId }];
+    const stays =
+      stay === undefined ? [] : [{ reason: stay, group: "web", goal: "faulty", ...ALLOCATION, allocationId }];
     const keeper = new NoticeKeeper({
       consul,
       nomad,

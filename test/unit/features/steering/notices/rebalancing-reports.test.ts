@@ -21,7 +21,7 @@ const NO_ROOM_TEXT =
 const { signal } = new AbortController();
 
 function waits(jobId: string, reason = NO_ROOM): Stay {
-  return { namespace: "shop", jobId, allocationId: `${jobId}-0`, goal: "spread", reason };
+  return { namespace: "shop", jobId, allocationId: `${jobId}-0`, group: "web", goal: "spread", reason };
 }
 
 class Cluster {
@@ -40,13 +40,13 @@ class Cluster {
     const allocation = { namespace: "shop", jobId, group: "web", allocationId: `moved-${this.actions.length}` };
     const move = { atMs: this.#nowMs, node: "node-1", goal: "spread" as const, ...allocation };
     this.actions.push({ ...move, what: "followed", reason: "", isDryRun: false, outcome: "done", ...more });
-    return { ...move, kind: "rank" as const, isStopped: true, rankReason: "" };
+    return { ...move, phase: "replacing" as const, isStopped: true, rankReason: "" };
   }
 
   /** Runs a round each minute, and returns the lines of each new report. */
   async reportsWithin(minutes: number): Promise<string[][]> {
     const { actions, replacing, consul } = this;
-    await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, replacing }));
+    await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, moves: replacing }));
     const reports: string[][] = [];
     for (let minute = 0; minute < minutes; minute++) {
       this.#nowMs += MINUTE_MS;

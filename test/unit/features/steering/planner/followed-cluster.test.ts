@@ -43,21 +43,18 @@ describe("MovePlanner with several jobs", () => {
     // The replacements have missed their deadline, which pauses the moves.
     await passMinutes(12);
     expect(model.calls.length).toEqual(21);
-    expect((await model.ledger()).replacing).toEqual(undefined);
+    expect((await model.ledger()).moves).toEqual([]);
   });
 
-  test("stops the next allocation only when the previous replacement is placed", async () => {
+  test("stops the next allocation only when the previous replacement is placed, or after 15 s", async () => {
     const { model, addOnNodes } = clusterWithRanks([1, 1, 3]);
     const [first] = [addOnNodes("a", [3, 3, 3]), addOnNodes("b", [3, 3, 3])];
     await model.passSeconds(295);
-    const pending: typeof first.allocations = [];
-    model.afterCall = () => {
-      if (model.calls.length === 1) pending.push(...first.allocations.splice(-1));
-    };
-    await model.passSeconds(200);
+    model.afterCall = () => void (first.allocations.length = 3);
+    while (model.calls.length === 0) await model.passSeconds(1);
+    await model.passSeconds(13);
     expect(model.calls).toEqual(["stop a-0"]);
-    first.allocations.push(...pending);
-    await model.passSeconds(15);
+    await model.passSeconds(7);
     expect(model.calls).toEqual(["stop a-0", "stop b-0"]);
   });
 
@@ -206,7 +203,7 @@ describe("MovePlanner after a failed replacement", () => {
     model.failures.clear();
     await passMinutes(1);
     expect(model.calls).toEqual(["stop api-2"]);
-    expect((await model.ledger()).replacing).toBeUndefined();
+    expect((await model.ledger()).moves).toEqual([]);
   });
 
   test("does not take a slow start within the group's healthy_deadline for a failure", async () => {

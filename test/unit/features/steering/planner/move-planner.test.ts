@@ -528,7 +528,7 @@ describe("MovePlanner", () => {
     expect((await model.ledger()).following?.stays).toMatchObject([
       { code: "call-failed", reason: expect.stringContaining(`${call}: permission`) },
     ]);
-    expect(model.log).toEqual(["cannot move a job's allocations to better ranks"]);
+    expect(model.log).toEqual(["cannot move a job's allocations"]);
     model.failures.clear();
     await passMinutes(4);
     expect(model.calls).toEqual(["stop api-2"]);

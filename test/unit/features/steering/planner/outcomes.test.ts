@@ -62,7 +62,7 @@ describe("a move in the history", () => {
     expect(await history()).toMatchObject([{ destination: "node-2", outcome: "failed" }]);
   });
 
-  test("has no goal if it is an evacuation", async () => {
+  test("has the goal faulty if it leaves an ineligible node", async () => {
     const { model, secondsUntilStop, replacementIn, history } = cluster();
     model.addJobOnNodes("api", [3, 1, 2], { replacesOnNode: 4 });
     model.setNode(3, "bad");
@@ -71,7 +71,7 @@ describe("a move in the history", () => {
     replacementIn("api").isHealthy = true;
     await model.passSeconds(30);
     const move = (await history()).find(({ what }) => what === "moved");
-    expect([move?.goal, move?.destination, move?.outcome]).toEqual([undefined, "node-4", "done"]);
+    expect([move?.goal, move?.destination, move?.outcome]).toEqual(["faulty", "node-4", "done"]);
   });
 
   test("gets its fields back after a leader of release 0.14 has dropped them and the move's record", async () => {
@@ -79,11 +79,11 @@ describe("a move in the history", () => {
     addCrowdedJob("api", 1);
     await secondsUntilStop("api");
     await model.passSeconds(30);
-    const { replacing, actions } = await model.ledger();
+    const { moves, actions } = await model.ledger();
     const kept = actions.map(({ atMs, node, what, reason, isDryRun, allocationId = "" }) => {
       return { atMs, node, what, reason, isDryRun, allocationId };
     });
-    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: kept, replacing }));
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: kept, moves }));
     model.startFollowingLeader();
     replacementIn("api").isHealthy = true;
     await model.passSeconds(30);
@@ -120,11 +120,12 @@ describe("a ledger of release 0.14", () => {
     await model.kv.kvPut(ledgerKey("dc1"), JSON.stringify(stored));
     model.startFollowingLeader();
     await model.passSeconds(240);
-    expect((await model.ledger()).replacing).toMatchObject([name]);
+    expect((await model.ledger()).moves).toMatchObject([name]);
     replacementIn("api").isHealthy = true;
     await secondsUntilStop("api");
     expect(model.calls).toEqual(["stop api-0", "stop api-1"]);
-    const ended = { ...actions[1], ...name, goal: "rank", destination: "node-2", outcome: "done" };
+    const landed = `${reason} The replacement landed on node-2, which has rank 1.`;
+    const ended = { ...actions[1], ...name, reason: landed, goal: "rank", destination: "node-2", outcome: "done" };
     expect((await history()).slice(0, 2)).toEqual([actions[0], ended]);
   });
 });

@@ -228,10 +228,10 @@ describe("rebalancing", () => {
   test("finishes a move that release 0.13 has stored without a goal, before it begins the next", async () => {
     const { model, nodesAfterMinutes } = cluster(UNEVEN);
     await model.passSeconds(320);
-    const { replacing = [], actions } = await model.ledger();
-    expect(replacing).toMatchObject([{ goal: "spread", rankReason: expect.any(String) as string }]);
-    for (const move of replacing) delete move.goal;
-    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, replacing }));
+    const { moves, actions } = await model.ledger();
+    expect(moves).toMatchObject([{ goal: "spread", rankReason: expect.any(String) as string }]);
+    for (const move of moves) delete move.goal;
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions, moves }));
     model.startFollowingLeader();
     await model.passSeconds(240);
     expect([model.calls.length, await nodesAfterMinutes(7)]).toEqual([1, ONE_ON_EACH]);

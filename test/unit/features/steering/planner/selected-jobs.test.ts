@@ -22,7 +22,7 @@ function leaderWith(...documents: ReturnType<typeof serviceJob>[]) {
   /** Lists and reads the jobs as a search does, and returns the mode of each. */
   const search = async () => {
     const modes: Record<string, string | undefined> = {};
-    for (const name of await jobs.list(signal))
+    for (const name of await jobs.list(false, signal))
       modes[name.jobId] = rebalanceModeOf((await jobs.get(name, [], signal)).groups.get("web")!);
     return modes;
   };
@@ -37,7 +37,7 @@ describe("MovableJobs with a selection", () => {
       serviceJob("cautious", { Meta: { ibrl_rebalance: "dry-run" } }),
     );
     expect(await search()).toEqual({ plain: "true", cautious: "dry-run" });
-    expect([jobs.rebalanced.size, jobs.movingCount]).toEqual([2, 1]);
+    expect([jobs.withoutRanks.size, jobs.movingCount]).toEqual([2, 1]);
   });
 
   test("obeys a changed selection in the next search", async () => {

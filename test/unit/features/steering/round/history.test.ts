@@ -7,7 +7,7 @@ import { addToArchive, appendToHistory } from "../../../../../src/features/steer
 import { countEndedMoves, NO_MOVES } from "../../../../../src/features/steering/planner/move-counts.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 
-const EMPTY: Ledger = { notes: [], actions: [] };
+const EMPTY: Ledger = { notes: [], moves: [], actions: [] };
 
 function moveAt(atMs: number, more: object = {}): LedgerAction {
   const [allocationId, jobId] = [randomUUID(), `job-${atMs % 200}`];
@@ -47,7 +47,7 @@ describe("the history", () => {
 
   test("lists an action once if it was archived twice, because the ledger's write failed", async () => {
     const consul = new KvStore();
-    const ledger = { notes: [], actions: movesUntil(3) };
+    const ledger = { notes: [], moves: [], actions: movesUntil(3) };
     for (let tries = 0; tries < 2; tries++) await addToArchive(consul, "dc1", ledger.actions.slice(0, 2), {});
     expect([await listedTimes(consul, ledger), await listedTimes(consul, EMPTY)]).toEqual([
       [1, 2, 3],
@@ -67,10 +67,10 @@ describe("the history", () => {
 describe("countEndedMoves", () => {
   test("counts a move once, when it gets its outcome", () => {
     const [ended, missing, open] = [moveAt(1), moveAt(2, { outcome: "moving" }), moveAt(3, { outcome: "moving" })];
-    const added = [moveAt(4, { goal: undefined }), moveAt(5, { isDryRun: true })];
+    const added = [moveAt(4, { goal: "faulty" }), moveAt(5, { isDryRun: true })];
     const after = [ended, { ...missing, outcome: "missed" as const }, open, ...added];
     expect(countEndedMoves(NO_MOVES, [ended, missing, open], after).filter(({ count }) => count > 0)).toEqual([
-      { goal: "evacuation", outcome: "done", count: 1 },
+      { goal: "faulty", outcome: "done", count: 1 },
       { goal: "spread", outcome: "missed", count: 1 },
     ]);
   });

@@ -71,14 +71,9 @@ describe("PlacementReader", () => {
 
   test.each([
     ["no move", API, {}, ["running", "running", "running", ""]],
-    ["a move without a replacement", API, { move: MOVE }, ["leaving", "running", "running", ""]],
-    ["a replacement that starts", REPLACED, { replacing: [MOVE] }, ["leaving", "running", "running", "arriving"]],
-    [
-      "a failed replacement",
-      REPLACED,
-      { replacing: [{ ...MOVE, hasFailed: true }] },
-      ["", "running", "running", "failed"],
-    ],
+    ["a move without a replacement", API, { moves: [MOVE] }, ["leaving", "running", "running", ""]],
+    ["a replacement that starts", REPLACED, { moves: [MOVE] }, ["leaving", "running", "running", "arriving"]],
+    ["a failed replacement", REPLACED, { moves: [{ ...MOVE, hasFailed: true }] }, ["", "running", "running", "failed"]],
     [
       "a finished move whose old node lags",
       REPLACED,
@@ -232,7 +227,7 @@ describe("PlacementReader", () => {
   test("still shows the database, a move and the leader's reasons if Nomad refuses the token", async () => {
     const stays = [{ allocationId: allocationId(1, 0), code: "no-room", reason: "No node has room." }];
     const jobs = [API, { id: "cart", hosts: [2] }];
-    const result = await setUp({ jobs, refused: /./, ledger: { move: MOVE, following: { stays } } }).read();
+    const result = await setUp({ jobs, refused: /./, ledger: { moves: [MOVE], following: { stays } } }).read();
     expect(result).toMatchObject({
       scope: "none",
       gaps: [
