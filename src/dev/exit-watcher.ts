@@ -24,9 +24,8 @@ export class ExitWatcher {
   /** Watches a program that has been started. After a restart, it must be watched again. */
   watch(node: LocalNode, service: ManagedService): void {
     void service.exited.then(async (exit) => {
-      const together = this.#ended.get(node) ?? [];
+      const together = this.#ended.getOrInsert(node, []);
       together.push({ service, exit });
-      this.#ended.set(node, together);
       if (together.length > 1) return; // The handler of the first exit reports the whole group.
       await sleep(EXIT_GROUPING_MS, undefined, { ref: false });
       this.#ended.delete(node);

@@ -25,7 +25,7 @@ export async function readItemsInUse(nomad: NomadAdmin): Promise<ItemsInUse> {
     const onePerVersion = [...new Map(live.map(({ jobVersion, id }) => [jobVersion, id])).values()];
     const jobs = await Promise.all([nomad.submittedJob(jobId), ...onePerVersion.map(nomad.jobOfAllocation)]);
     for (const { path, item } of jobs.flatMap((job) => (job ? itemsNamedBy(job) : [])))
-      inUse.set(path, (inUse.get(path) ?? new Set<string>()).add(item));
+      inUse.getOrInsert(path, new Set()).add(item);
   }
   return inUse;
 }

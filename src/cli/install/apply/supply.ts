@@ -99,7 +99,7 @@ export class Supply {
       await forEachConcurrently(dynamic, MAX_CONCURRENT_CALLS, async (client) => {
         const state = await this.#provideVolume(client, name, listed.get(client.id));
         if (state !== "ready") lacking.add(client.id);
-        if (state === "forgotten") forgotten.set(client.id, [...(forgotten.get(client.id) ?? []), name]);
+        if (state === "forgotten") forgotten.getOrInsert(client.id, []).push(name);
       });
     }
     for (const [id, volumes] of forgotten) this.obstacles.set(id, forgottenVolumesText(volumes));

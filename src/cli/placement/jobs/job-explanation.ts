@@ -210,7 +210,7 @@ function comparisonLines(allocation: AllocationExplanation): string[] {
   const nodesByReason = new Map<string, string[]>();
   for (const { node, rank, isBorrowed, why } of allocation.betterNodes) {
     const reason = `(rank ${rank}${isBorrowed ? ", provisional" : ""})${why.length === 0 ? "" : `: ${why.join("; ")}`}`;
-    nodesByReason.set(reason, [...(nodesByReason.get(reason) ?? []), node]);
+    nodesByReason.getOrInsert(reason, []).push(node);
   }
   return [...nodesByReason].map(
     ([reason, nodes]) => `${nodeOf(allocation)} is worse than ${nodes.sort().join(", ")} ${reason}`,

@@ -78,7 +78,7 @@ function readingEachNodeOnce(consul: HealthReaderDeps["consul"]): HealthReaderDe
     const results = new Map<string, T>();
     return (node: string, options?: ReadOptions) => {
       const key = JSON.stringify([node, options?.datacenter]);
-      return results.get(key) ?? (results.set(key, read(node, options)).get(key) as T);
+      return results.getOrInsertComputed(key, () => read(node, options));
     };
   };
   return {

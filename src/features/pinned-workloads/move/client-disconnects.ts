@@ -67,11 +67,9 @@ export class ClientDisconnects {
 
   /** Returns how long the client has been disconnected, or undefined if it is connected. Rejects with NomadError. */
   read(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
-    const read =
-      this.#pendingReads.get(nodeId) ??
-      this.#readDisconnect(nodeId, deadline).finally(() => void this.#pendingReads.delete(nodeId));
-    this.#pendingReads.set(nodeId, read);
-    return read;
+    return this.#pendingReads.getOrInsertComputed(nodeId, () =>
+      this.#readDisconnect(nodeId, deadline).finally(() => void this.#pendingReads.delete(nodeId)),
+    );
   }
 
   async #readDisconnect(nodeId: string, deadline: Deadline): Promise<Disconnect | undefined> {
@@ -79,14 +77,13 @@ export class ClientDisconnects {
     const client = await undefinedOnError("not-found", nomad.node(nodeId, deadline));
     // If Nomad has removed the client, its last known disconnect still holds: a client that reconnects is listed again.
     if (client === undefined) {
-      const known = this.#disconnected.get(nodeId) ?? {
+      const known = this.#disconnected.getOrInsert(nodeId, {
         statusChangedAtMs: -Infinity,
         firstSeenAtMs: clock.monoMs(),
         elapsedAtFirstSightMs: 0,
         version: REMOVED_CLIENT_VERSION,
         stopTimeoutsMs: [0],
-      };
-      this.#disconnected.set(nodeId, known);
+      });
       return currentDisconnect({ ...known, version: REMOVED_CLIENT_VERSION }, clock);
     }
     const { status, statusChangedAtMs, index, attributes } = client;

@@ -98,8 +98,7 @@ export class JobOverview {
     if (life !== "left") this.#missingSinceMs.delete(node);
     if (life !== "left") return life;
     const { clock, settings } = this.deps;
-    const missingSinceMs = this.#missingSinceMs.get(node) ?? clock.monoMs();
-    this.#missingSinceMs.set(node, missingSinceMs);
+    const missingSinceMs = this.#missingSinceMs.getOrInsert(node, clock.monoMs());
     return clock.monoMs() - missingSinceMs > 2 * settings.nomadDownAfterMs ? "left" : "failed";
   }
 

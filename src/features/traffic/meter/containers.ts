@@ -157,7 +157,7 @@ function forwardedPorts({ ends, allocations }: CounterReading): Map<string, stri
   const byAddress = new Map<string, string[]>();
   for (const endpoint of allocations.flatMap(({ endpoints }) => endpoints))
     for (const address of ends.split([{ kind: "forwarded", direction: "in", ...endpoint }]).keys())
-      byAddress.set(address, [...(byAddress.get(address) ?? []), endpointId(endpoint)]);
+      byAddress.getOrInsert(address, []).push(endpointId(endpoint));
   return byAddress;
 }
 

@@ -37,9 +37,8 @@ export class EndCounters {
       const { other, ...whole } = counter;
       if (counter.kind === "far" || other === undefined) continue;
       const before = this.#lastCounts.get(id) ?? 0;
-      const ends = this.#ends.get(counterId(whole)) ?? [];
+      const ends = this.#ends.getOrInsert(counterId(whole), []);
       ends.push({ counter, other, bytes: now >= before ? now - before : now });
-      this.#ends.set(counterId(whole), ends);
     }
     this.#lastCounts = counts;
   }

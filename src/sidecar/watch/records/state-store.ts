@@ -176,7 +176,7 @@ export class StateStore {
     const entriesByNode = new Map<string, Map<string, StoredValue>>();
     const put = (key: string, value: StoredValue) => {
       const node = key.slice(NODES_PREFIX.length).split("/", 1)[0] ?? "";
-      entriesByNode.set(node, (entriesByNode.get(node) ?? new Map<string, StoredValue>()).set(key, value));
+      entriesByNode.getOrInsert(node, new Map()).set(key, value);
     };
     for (const { key, value } of entries) put(key, value);
     for (const key of oversized) put(key, "oversized");
