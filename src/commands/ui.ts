@@ -1,4 +1,4 @@
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempDisposableSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Flags } from "@oclif/core";
@@ -30,13 +30,9 @@ export default class Ui extends PlainCommand {
     const onOpen = (url: string) => this.log(`Web UI of ${printable(datacenter)}: ${url}\nCtrl-C stops the server.`);
     await runUntilInterrupted(async (signal) => {
       // Keys that were pinned in an earlier run would conflict with another cluster's nodes of the same names.
-      const stateDir = mkdtempSync(join(tmpdir(), "hypercore-ui-"));
-      try {
-        const sources = settingSources({ ...trust, "state-dir": stateDir, "http-bind-addr": `127.0.0.1:${port}` });
-        await runViewer(resolveViewerSettings(sources), onOpen, signal);
-      } finally {
-        rmSync(stateDir, { recursive: true, force: true });
-      }
+      using stateDir = mkdtempDisposableSync(join(tmpdir(), "hypercore-ui-"));
+      const sources = settingSources({ ...trust, "state-dir": stateDir.path, "http-bind-addr": `127.0.0.1:${port}` });
+      await runViewer(resolveViewerSettings(sources), onOpen, signal);
     });
   }
 }

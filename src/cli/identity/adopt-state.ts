@@ -210,7 +210,7 @@ async function readKeyFilesIfUnlocked(
   dir: string,
   publicKey: string,
 ): Promise<{ epoch: number; files: [string, string | null][] } | undefined> {
-  const lock = new StateDirLock(dir);
+  using lock = new StateDirLock(dir);
   try {
     const found = readPublicKeyAndEpoch(dir);
     if (found?.key !== publicKey) return undefined;
@@ -219,7 +219,5 @@ async function readKeyFilesIfUnlocked(
     return { epoch: found.epoch, files: runAsDirectoryOwner(dir, () => [ROTATIONS_FILE, IDENTITY_FILE].map(read)) };
   } catch {
     return undefined;
-  } finally {
-    lock.release();
   }
 }

@@ -167,15 +167,13 @@ function sidecarRunningError(dir: string): CommandError {
 /** A running sidecar holds the lock of its state directory, so this tries to take the lock. */
 async function isSidecarRunning(dir: string): Promise<boolean> {
   if (!existsSync(dir)) return false;
-  const lock = new StateDirLock(dir);
+  using lock = new StateDirLock(dir);
   try {
     await lock.take();
     return false;
   } catch (error) {
     if (!(error instanceof SettingsError)) throw error;
     return true;
-  } finally {
-    lock.release();
   }
 }
 

@@ -73,6 +73,10 @@ export class StateDirLock {
     this.#server?.close();
   }
 
+  [Symbol.dispose](): void {
+    this.release();
+  }
+
   #socketInode(): bigint | undefined {
     return statSync(join(this.directory, SOCKET_NAME), { bigint: true, throwIfNoEntry: false })?.ino;
   }

@@ -111,8 +111,7 @@ export class PlacementLeader {
   /** The workloads are checked again after this delay. It is shortened if a waiting workload is due to move sooner. */
   #nextCheckDelayMs = CHECK_INTERVAL_MS;
   /** The promise resolves when something has changed since the last check began. */
-  #changeNotification = Promise.resolve();
-  #wake: () => void = () => {};
+  #change = Promise.withResolvers<void>();
   /** A check last found every workload running at this time, on the monotonic clock. */
   #allRanAtMs = -Infinity;
   #lastSeenJobs: readonly PlacedJob[] = [];
@@ -129,7 +128,7 @@ export class PlacementLeader {
     this.#outcomes = new MoveOutcomes(deps.outcomes);
     this.#overview = new JobOverview({
       ...deps,
-      onChange: () => this.#wake(),
+      onChange: () => this.#change.resolve(),
       onFailure: (id, error) => this.#logJobFailure(id, error),
     });
     this.#disconnects = new ClientDisconnects(deps);
@@ -165,7 +164,7 @@ export class PlacementLeader {
   /** Runs until the signal aborts, and then waits for the moves that are under way. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
     const { health, election, clock, logger } = this.deps;
-    election.onChange(() => this.#wake());
+    election.onChange(() => this.#change.resolve());
     const pause = { sleep: (ms: number, until?: AbortSignal) => this.#sleepUntilChange(ms, until) };
     const workloads = every(
       pause,
@@ -189,14 +188,14 @@ export class PlacementLeader {
   /** Sleeps for `ms`, but wakes early if a job, an allocation or a node changes. */
   async #sleepUntilChange(ms: number, signal?: AbortSignal): Promise<void> {
     const pause = childController(signal);
-    await Promise.race([this.#changeNotification, this.#disconnects.waitForChange(ms, pause.signal)]);
+    await Promise.race([this.#change.promise, this.#disconnects.waitForChange(ms, pause.signal)]);
     pause.abort();
   }
 
   async #runRound(signal: AbortSignal): Promise<void> {
     const { term } = this.deps.election;
     this.#nextCheckDelayMs = CHECK_INTERVAL_MS;
-    this.#changeNotification = new Promise((resolve) => (this.#wake = resolve));
+    this.#change = Promise.withResolvers();
     if (term === undefined || term !== this.#leader?.term) this.#clearLeaderState();
     if (term === undefined) return;
     const leader = (this.#leader ??= { term, hasNewPolicyCheck: false });
@@ -303,7 +302,7 @@ export class PlacementLeader {
     if (leader?.policiesInUse === undefined) return;
     await this.deps.policies.check(leader.policiesInUse, signal);
     leader.hasNewPolicyCheck = true;
-    this.#wake();
+    this.#change.resolve();
   }
 
   /** Starts the move in the background, so that a slow or failing move delays no other. */
