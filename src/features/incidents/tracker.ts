@@ -107,7 +107,7 @@ class Round {
     // The stored list of a large boundary's nodes is cut short, so its links are also recognized by their start.
     const beganWith = (one: Incident): boolean => isOngoing(one) && Math.abs(one.lastSinceMs - sinceMs) < LOCATING_MS;
     const isLink = fault.finding.scope === "link";
-    if (isLink && [...this.#open.values()].some((one) => beganWith(one) && this.#isSplitInto(one, fault))) return true;
+    if (isLink && this.#open.values().some((one) => beganWith(one) && this.#isSplitInto(one, fault))) return true;
     // The ongoing incidents come first. One that no fault continues would end.
     const wholes = this.#related(fault, "narrower").sort((a, b) => Number(isOngoing(b)) - Number(isOngoing(a)));
     return wholes.some((whole) => {
@@ -155,7 +155,7 @@ class Round {
     const { sinceMs, untilMs } = fault;
     const isAccounted = (incident: Incident): boolean => accountsFor(incident, fault);
     if (this.nowMs - untilMs < HISTORY_FINAL_AFTER_MS) return;
-    if ([...this.#open.values()].some(isAccounted) || this.#settled.some(isAccounted)) return;
+    if (this.#open.values().some(isAccounted) || this.#settled.some(isAccounted)) return;
     const end = omitUndefined({ untilMs, isCutShort: fault.isCutShort });
     const earlier = this.#related(fault, "same").find(
       (one) =>
@@ -172,7 +172,7 @@ class Round {
   /** A gap causes no message. The sender has told of Consul's outage while it lasted. */
   addGap(gap: Gap): void {
     const { sinceMs, untilMs } = gap;
-    if ([...this.#open.values()].some((one) => isGap(one.finding) && one.sinceMs === sinceMs)) return;
+    if (this.#open.values().some((one) => isGap(one.finding) && one.sinceMs === sinceMs)) return;
     this.#put({ ...this.#create(gap, sinceMs), untilMs, told: { status: "resolved", sent: 0, due: [] } });
   }
 
@@ -267,7 +267,7 @@ class Round {
       nodes.some(
         (node) => relationOf(one, { finding: { ...fault.finding, scope: "host", nodes: [node] } }) === "narrower",
       );
-    return [...this.#open.values()].some(isFirstLink);
+    return this.#open.values().some(isFirstLink);
   }
 
   /** On overloaded nodes, the diagnosis can list the parts of a boundary whose links all still have its fault. */

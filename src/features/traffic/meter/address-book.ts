@@ -108,7 +108,7 @@ export class AddressBook {
     if (isIP(other) === 0) return { to: "unknown" };
     const own = this.deps.own();
     const address = socketAddressOf(other);
-    const isLocal = isLoopback(other) || [...this.#containerSubnets.values()].some((subnet) => subnet.check(address));
+    const isLocal = isLoopback(other) || this.#containerSubnets.values().some((subnet) => subnet.check(address));
     const end = this.#locateNode(this.#nodeByAddress.get(other) ?? (isLocal ? own?.node : undefined));
     if (end.to === "same-node") return end;
     const ranges = this.#rangesWith(address);
