@@ -18,7 +18,7 @@ export function reportDocument(inputs: ReportInputs) {
       node: name,
       address,
       publicKey: state?.key.hex ?? null,
-      record: isPresent && state !== undefined ? Buffer.from(state.sealed).toString("base64") : null,
+      record: isPresent && state !== undefined ? state.sealed.toBase64() : null,
     })),
     text: reportText(inputs),
   };

@@ -142,7 +142,7 @@ export function readPublicKeyAndEpoch(dir: string): { key: string; id: string; e
   return runAsDirectoryOwner(dir, () => {
     const identity = readIdentity(dir);
     if (identity === null) return undefined;
-    return { key: Buffer.from(identity.publicKey).toString("hex"), id: identity.beaconId, epoch: readEpoch(dir) };
+    return { key: identity.publicKey.toHex(), id: identity.beaconId, epoch: readEpoch(dir) };
   });
 }
 

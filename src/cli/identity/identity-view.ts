@@ -10,7 +10,7 @@ export function publicKeyFormats(key: Uint8Array) {
   return {
     beaconId: beaconId(key),
     /** The whole key is given in lower-case hex. */
-    publicKey: Buffer.from(key).toString("hex"),
+    publicKey: key.toHex(),
     /** The fingerprint is the SHA-256 of the 32 key bytes, in unpadded base64 as OpenSSH prints it. */
     fingerprint: `SHA256:${createHash("sha256").update(key).digest("base64").replace(/=+$/, "")}`,
     pem: publicKeyPem(key),

@@ -60,7 +60,7 @@ export async function previewRebalancing({ nomad }: Connections, { selection, su
 }
 
 function withOperatorKey(input: PlanInput): PlanInput {
-  const key = Buffer.from(readOperatorKey(defaultOperatorFile()).publicKey).toString("hex");
+  const key = readOperatorKey(defaultOperatorFile()).publicKey.toHex();
   return { ...input, choices: { ...input.choices, settings: { ...input.choices.settings, [OPERATOR_KEYS]: key } } };
 }
 

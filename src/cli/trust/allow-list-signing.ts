@@ -43,7 +43,7 @@ export interface SignedAllowListEdit extends EditedAllowList {
  */
 export function signAllowList(input: AllowListSigningRequest): SignedAllowListEdit {
   const { operator, others, datacenter, last, inCluster, replace, edit, nowMs } = input;
-  const ownKey = Buffer.from(operator.publicKey).toString("hex");
+  const ownKey = operator.publicKey.toHex();
   const store = new AllowListStore(new Set([...others, ownKey]));
   const warnings: string[] = [];
   let lastSerial = 0;

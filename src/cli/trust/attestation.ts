@@ -23,7 +23,7 @@ export function attestationDocument(
     state: { epoch: record.epoch, sequence: record.sequence, sha256: record.stateHash },
     workload: record.workload ?? null,
     /** Holds the signed bytes of the attestation in base64. */
-    sealed: Buffer.from(sealed).toString("base64"),
+    sealed: sealed.toBase64(),
   };
 }
 

@@ -26,7 +26,7 @@ function evidenceJson(evidence: Evidence) {
       return {
         purpose,
         /** Holds the signed bytes in base64. The fields below are null if the evidence fails verification. */
-        sealed: Buffer.from(sealed).toString("base64"),
+        sealed: sealed.toBase64(),
         node: record?.node,
         publicKey: key?.hex,
         epoch: record?.epoch,

@@ -21,7 +21,7 @@ export function createOperatorKey(path: string): Identity {
     const fix = "Choose another file name. This command does not overwrite a key.";
     throw new StateError("content", path, "exists already", fix);
   }
-  writeFileSync(`${path}.pub`, `${Buffer.from(key.publicKey).toString("hex")}\n`, { mode: 0o644 });
+  writeFileSync(`${path}.pub`, `${key.publicKey.toHex()}\n`, { mode: 0o644 });
   return key;
 }
 

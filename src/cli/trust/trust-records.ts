@@ -33,7 +33,7 @@ export async function readCurrentKeys(
     found.flatMap(({ value }) =>
       value.flatMap(({ node, meta }): [string, string][] => {
         const key = readUnverifiedKey(BEACON, Buffer.from(meta[SIGNED_BEACON_META_KEY] ?? "", "base64"));
-        return key === null ? [] : [[node, Buffer.from(key).toString("hex")]];
+        return key === null ? [] : [[node, key.toHex()]];
       }),
     ),
   );

@@ -56,7 +56,7 @@ export function toCheckedStatements(
 export function readStatementsFromStateDir(stateDir: string, query: UsageQuery): CheckedStatements {
   return runAsDirectoryOwner(stateDir, () => {
     const { publicKey, rotations } = readOwnIdentity(stateDir);
-    const trust = { trusted: new Set([Buffer.from(publicKey).toString("hex")]), rotations };
+    const trust = { trusted: new Set([publicKey.toHex()]), rotations };
     const verified = new VerifiedUsage();
     const series = new SeriesDirectory(stateDir, TRAFFIC_REPORTS);
     const open = (name: string) => verifyStatement(USAGE, series.read(name) ?? new Uint8Array());

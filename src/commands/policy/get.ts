@@ -35,7 +35,7 @@ export default class PolicyGet extends PlainCommand {
     return {
       schemaVersion: 1,
       ...(signed === undefined ? { hash: policyHash(bytes), sizeBytes: bytes.length } : storedPolicyDocument(signed)),
-      base64: Buffer.from(bytes).toString("base64"),
+      base64: bytes.toBase64(),
     };
   }
 }

@@ -105,7 +105,7 @@ export default class TrustAllow extends ConsulCommand {
       // A key is created only if KV has no list, because an existing list belongs to an operator who already has one.
       const isFirst = stored === null && !flags["dry-run"] && !existsSync(path);
       const operator = isFirst ? createOperatorKey(path) : readOperatorKey(path);
-      const operatorKey = Buffer.from(operator.publicKey).toString("hex");
+      const operatorKey = operator.publicKey.toHex();
       const nowMs = Date.now();
       const signed = signAllowList({
         operator,
@@ -145,7 +145,7 @@ export default class TrustAllow extends ConsulCommand {
   }
 
   #createAndPrintOperatorKey(path: string) {
-    const operatorKey = Buffer.from(createOperatorKey(path).publicKey).toString("hex");
+    const operatorKey = createOperatorKey(path).publicKey.toHex();
     this.log(
       `Created ${path} (private, do not store it on a node) and ${path}.pub:\n${operatorKey}\n` +
         "Start the sidecars with this --operator-key, or pass it to `hypercore install --set operator-key=KEY`. " +

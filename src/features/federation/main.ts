@@ -154,7 +154,7 @@ export async function runFederationServer(
       {
         version,
         ...addresses,
-        networkKey: Buffer.from(identity.publicKey).toString("hex"),
+        networkKey: identity.publicKey.toHex(),
         members: members.current.map(({ datacenter, nodes }) => `${datacenter}: ${nodes.length}`),
         consul: consul.address,
       },

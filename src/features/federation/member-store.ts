@@ -161,7 +161,7 @@ export class MemberStore {
     }
     const key = readUnverifiedKey(BEACON, sealedBeacon);
     if (key === null) return refuse("malformed-envelope", "not a signed beacon");
-    const admitted = this.#nodeByKey.get(Buffer.from(key).toString("hex"));
+    const admitted = this.#nodeByKey.get(key.toHex());
     if (admitted === undefined) return refuse("unknown-node", "the key is on no allow-list of this network");
     const result = verifyMember(statement, { nowMs: this.deps.clock.nowMs(), ...admitted });
     // The cast is safe because FEDERATION_REFUSALS has every reason that this verification gives.

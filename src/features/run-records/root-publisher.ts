@@ -62,7 +62,7 @@ export class RootPublisher {
       const aggregate = { node, datacenter, epoch, issuedAtMs: clock.nowMs(), count, root };
       const sealed = signRecord(PROOF_AGGREGATE, aggregate, identity);
       writeRoot(stateDir, { sealed, leaves });
-      const document = { v: 1, count, root, sealed: Buffer.from(sealed).toString("base64") };
+      const document = { v: 1, count, root, sealed: sealed.toBase64() };
       await consul.kvPut(proofRootKey(node), JSON.stringify(document, null, 1), { signal });
       health.up();
     } catch (error) {

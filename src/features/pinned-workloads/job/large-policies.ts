@@ -25,7 +25,7 @@ export function withLargePolicies(nomad: NomadJobs, consul: Pick<ConsulApi, "kvG
     const bytes = (await consul.kvGet(policyBytesKey(hash), options)).value?.value;
     if (bytes === undefined || policyHash(bytes) !== hash)
       throw new PlacementError("unavailable", `the job's policy ${hash} is no longer in Consul KV`);
-    const text = Buffer.from(bytes).toString("base64");
+    const text = bytes.toBase64();
     const [oldest] = cached.keys();
     if (cached.size >= MAX_CACHED_POLICIES && oldest !== undefined) cached.delete(oldest);
     cached.set(hash, text);

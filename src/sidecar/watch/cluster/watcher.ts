@@ -225,7 +225,7 @@ export class Watcher {
     if (this.deps.registry.sidecars?.has(node) !== true) return true;
     const key = readUnverifiedKey(BEACON, Buffer.from(text, "base64"));
     if (key === null) return false;
-    const claim = { record: { node, datacenter }, key: { hex: Buffer.from(key).toString("hex") } };
+    const claim = { record: { node, datacenter }, key: { hex: key.toHex() } };
     return this.deps.pins.trustOf(claim).refused === "pin-conflict";
   }
 }

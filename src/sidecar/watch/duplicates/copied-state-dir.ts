@@ -61,7 +61,7 @@ export class CopiedStateDirCheck {
   async #formerOwnersOfKey({ node, datacenter }: NodeRef, signal: AbortSignal): Promise<string[]> {
     const { consul, self } = this.deps;
     if ((await consul.kvGet(pinKey(datacenter, node), { signal })).value !== null) return [];
-    const key = Buffer.from(self.identity.publicKey).toString("hex");
+    const key = self.identity.publicKey.toHex();
     const rotations = await new RotationReader().read(consul, datacenter, { signal });
     return rotations.flatMap((rotation) => (rotation.oldKey === key ? rotation.node : []));
   }
