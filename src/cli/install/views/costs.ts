@@ -5,8 +5,8 @@ import type { Plan } from "../plan/plan.js";
 import { INITIAL_CHOICES } from "../install-choices.js";
 import { formatBytes, pluralize } from "../../terminal/format-values.js";
 
-const UPLOAD_MB = 48;
-const TASK_DISK_MB = 140;
+const UPLOAD_MB = 54;
+const TASK_DISK_MB = 170;
 const ASSUMED_MBIT_PER_S = 100;
 /** Base64 turns six bits into eight. */
 const SENT_BITS_PER_BYTE = 8 * (8 / 6);

@@ -221,7 +221,7 @@ describe("planText", () => {
 
   test("estimates only a long run, and says how to go back on an old Nomad", () => {
     expect(planned(manyClients(50)).text).not.toContain("takes about");
-    expect(planned(manyClients(500)).text).toMatch(/24(.0+)? GB to 500 clients takes about 42 min.*--url/);
+    expect(planned(manyClients(500)).text).toMatch(/27(.0+)? GB to 500 clients takes about 48 min.*--url/);
     expect(planned(installed(manyClients(100, "1.10.5"))).text).toMatch(
       /100 sidecars takes about 50 min.*To roll back/,
     );
