@@ -15,6 +15,7 @@ import {
   type EligibilityOutcome,
 } from "./eligibility/eligibility-keeper.js";
 import { addToArchive, appendToHistory } from "./round/history.js";
+import { fitLedger } from "./round/ledger-size.js";
 import { countEndedMoves, NO_MOVES } from "./planner/move-counts.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
@@ -196,7 +197,7 @@ export class RoundLoop {
     const stillLeads = async () => mode === "stopping" || this.deps.stillLeads(signal);
     const write: Round["write"] = async (changed, actions = []) => {
       const { ledger: next, due } = appendToHistory(changed, actions, clock.nowMs());
-      const value = encodeLedger(next);
+      const value = encodeLedger(fitLedger(next));
       if (value === encodeLedger(ledger)) return "unchanged";
       if (!(await stillLeads())) return "conflict";
       if (due.length > 0 && !(await addToArchive(consul, datacenter, due, { signal }))) return "conflict";

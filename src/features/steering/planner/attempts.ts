@@ -37,7 +37,7 @@ const REST_MS = 3_600_000;
 /** A group rests for this long after its last allowed miss, and for twice as long after each further series of misses. */
 const LONG_REST_MS = 86_400_000;
 const MAX_REST_MS = 30 * LONG_REST_MS;
-/** This keeps the ledger far below the size limit of a KV value. */
+/** This keeps the ledger small. */
 const MAX_MOVED = 500;
 
 const ageOf = (atMs: number, nowMs: number) => Math.abs(nowMs - atMs);

@@ -10,7 +10,7 @@ import { RANK } from "../ranks/rank.js";
 import type { Candidate, ObservedJob } from "./candidates.js";
 import { rankOf } from "./jobs/movable-groups.js";
 
-/** These limits keep the ledger far below the size limit of a KV value. */
+/** These limits keep the ledger small. */
 const MAX_RECORDS = 200;
 const MAX_WAITING = 1_000;
 

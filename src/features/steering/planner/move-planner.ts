@@ -83,7 +83,7 @@ interface Search {
 /** Holds what one check has read about a job. */
 type JobCheck = Pick<Proposal, "observed" | "guard" | "plans">;
 
-/** These limits keep the ledger far below the size limit of a KV value. */
+/** These limits keep the ledger small, because each move writes it several times. */
 const MAX_ATTEMPTS = 500;
 const MAX_STAYS = 2_000;
 /** With these reasons, nothing is in an allocation's way. */
