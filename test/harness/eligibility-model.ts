@@ -7,6 +7,7 @@ import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { steeringCalls, type NomadSteering } from "../../src/agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
+import { NO_SELECTION } from "../../src/agents/nomad/steering/selection.js";
 import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../src/features/steering/planner/move-planner.js";
@@ -100,6 +101,7 @@ export class EligibilityModel {
   /** The target of the policy "near" is undefined while it is missing. */
   target: TargetState | undefined = { id: "first", isFollowedQuickly: false };
   areWritesBehind = false;
+  selection = NO_SELECTION;
   readonly pause = { isPaused: false, allowsMoves: async (): Promise<boolean> => !this.pause.isPaused };
   mayReadServices = true;
   readonly marks = new ModelMarks(() => this.#allocations().flatMap(servicesOf));
@@ -259,6 +261,7 @@ export class EligibilityModel {
     const logger = { warn: (_: unknown, message?: string) => void this.log.push(String(message)) };
     const marker = this.#marker();
     const planner = new MovePlanner({
+      selection: () => this.selection,
       marker,
       nomad: this.nomad(),
       health: this.health(),

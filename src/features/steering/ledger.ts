@@ -209,6 +209,23 @@ export interface Refusal extends LedgerAction {
 type Failure = RecordOf<typeof failureFields>;
 const failureFields = { atMs: count, jobId: text };
 
+/** A failed replacement for which optional moves wait (moves/repairs.ts). It outlasts its move, whose fields come first. */
+export type Repair = RecordOf<typeof repairFields>;
+const repairFields = {
+  node: text,
+  namespace: text,
+  jobId: text,
+  group: text,
+  allocationId: text,
+  atMs: count,
+  served: optional(object(servedFields)),
+  failedAtMs: count,
+  /** The job's version when the leader first read it after the failure. */
+  jobVersion: optional(count),
+  /** The jobs whose optional moves wait. */
+  holds: stringEnum(["all", "job", "none"] as const),
+};
+
 export interface Ledger {
   notes: readonly LedgerEntry[];
   /** The moves that have not ended, the oldest first. A group has one at most. */
@@ -217,6 +234,10 @@ export interface Ledger {
   lastFailure?: Failure | undefined;
   /** The same after an optional move. A leader of release 0.14 drops it. */
   lastOptionalFailure?: Failure | undefined;
+  /** The oldest comes first. A leader of release 0.15 drops this field and the next. */
+  repairs?: readonly Repair[] | undefined;
+  /** The replacement of an optional move last became healthy at this time. */
+  optionalServedAtMs?: number | undefined;
   /** The oldest action comes first. */
   actions: readonly LedgerAction[];
   /** Refusals have their own list, so that many of them cannot push the actions out. */
@@ -241,6 +262,8 @@ const storedLedger = object({
   replacing: arrayOrEmpty(moveIn("replacing")),
   lastFailure: optional(object(failureFields)),
   lastOptionalFailure: optional(object(failureFields)),
+  repairs: optional(arrayOrEmpty(object(repairFields))),
+  optionalServedAtMs: optional(count),
   actions: arrayOrEmpty(object(actionFields)),
   refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
   following: optional(object(followingFields)),
@@ -314,6 +337,8 @@ export function encodeLedger(ledger: Ledger): string {
     replacing: stored("replacing"),
     lastFailure,
     lastOptionalFailure,
+    repairs: ledger.repairs,
+    optionalServedAtMs: ledger.optionalServedAtMs,
     actions,
     refusals,
     following: following && { ...following, stays: sharedStays(following.stays) },

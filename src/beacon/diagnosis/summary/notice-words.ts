@@ -18,7 +18,12 @@ type Words = Record<"text" | "proof" | "fix" | "resolvedText", string>;
 export const NOTICE_WORDS: Readonly<Record<NoticeKind, (subject: Subject) => Words>> = {
   "replacement-failed": ({ names, count, oldest, since, reason }) => ({
     text: `A replacement allocation ${reason === "" ? "has failed" : "cannot start"} in ${count === 1 ? "1 job" : `${count} jobs`}: ${names}.`,
-    proof: `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.`,
+    proof:
+      `IBRL stopped an allocation of ${oldest} to move it, and no replacement has taken over its work ${since}.` +
+      (reason === ""
+        ? " Optional moves, such as rebalancing, wait until it is healthy, or its job is changed, stopped or excluded with --rebalance-except. " +
+          "After an hour, one other group may try, and if that succeeds, only the broken job waits."
+        : ""),
     fix:
       reason ||
       "Find the allocation with `hypercore cluster explain`, and fix the failing check that it reports, " +

@@ -8,7 +8,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { lingeringText } from "../health/health-text.js";
-import { type AllocationMove, inPhase, type Ledger, type StoredMove } from "../ledger.js";
+import { type AllocationMove, inPhase, type Ledger, type Repair, type StoredMove } from "../ledger.js";
 import type { Round } from "../round/round.js";
 import type { MoveLimit } from "./move-limit.js";
 import {
@@ -44,6 +44,8 @@ export interface MoveJudge {
   /** Returns what is known of the replacement's client: its Consul node, and its rank by the group's policy. */
   standingOf(placed: Placed): ClientStanding;
   isOptional(move: StoredMove): boolean;
+  /** Returns true if the cluster's owner has excepted the job, or if nothing in the `job` or the selection asks to move the group. */
+  isLeftAlone(repair: Repair, job?: MovableJob): boolean;
   hasMissed(move: StoredMove, placed: Placed, ledger: Ledger): boolean;
 }
 

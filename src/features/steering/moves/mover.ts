@@ -13,6 +13,7 @@ import type { Round } from "../round/round.js";
 import type { Marker, MarkRequest } from "./marks/marker.js";
 import { type MoveSearch, type MoveStep, withReports } from "./move-step.js";
 import { type MoveJudge, MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
+import { Repairs } from "./repairs.js";
 import { failedCall } from "./stay.js";
 import { MAX_READING_AGE_MS, type SafeStop } from "./stop-guard.js";
 
@@ -33,18 +34,21 @@ const RETRY_REFUSED_STOP_AFTER_MS = 5 * CALL_LOST_AFTER_MS;
 
 export class Mover {
   readonly #tracker: MoveTracker;
+  readonly #repairs: Repairs;
 
   constructor(private readonly deps: MoverDeps) {
     this.#tracker = new MoveTracker(deps);
+    this.#repairs = new Repairs(deps, this.#tracker);
   }
 
   /** Returns true if the round's ledger is out of date. Rejects with ConsulError or NomadError. */
   async step(round: Round): Promise<boolean> {
     const { marker, logger } = this.deps;
-    const { ledger } = round;
-    const { moves, move, actions, reports = [], stop, toMark, ...parts } = await this.#next(round);
+    const ledger = { ...round.ledger, ...(await this.#repairs.review(round)) };
+    const { moves, move, actions, reports = [], stop, toMark, ...parts } = await this.#next({ ...round, ledger });
     const marked = marker.moves.concat(toMark?.move ?? []).filter((one) => one.allocationId !== move?.allocationId);
-    const checked = { ...withReports(ledger, reports), ...parts, ...(moves && { moves }) };
+    const repairs = this.#repairs.afterReports(ledger, reports);
+    const checked = { ...withReports(ledger, reports), ...parts, ...repairs, ...(moves && { moves }) };
     const result = await round.write(withNewMoves(checked, move ? [move, ...marked] : marked), actions);
     if (result !== "written") return result === "conflict";
     if (parts.lastFailure !== undefined)

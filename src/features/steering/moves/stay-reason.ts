@@ -198,6 +198,9 @@ const REASONS = {
     ) =>
       `A replacement in job ${jobId} has failed. Moves ${isOptional ? "that even a group out" : "to better-ranked nodes"} ` +
       `are paused until ${formatUtcTime(untilMs, nowMs)} UTC.`,
+    "awaits-repair": awaitsRepairText,
+    "first-move": ({ job }: { job: string }) =>
+      `The first optional move runs alone, so this one waits until the replacement in job ${job} is healthy.`,
     "too-many-replacements": ({ count }: { count: number }) =>
       `The replacements of ${count} earlier moves are not healthy yet. The leader waits up to an hour for each.`,
     "other-replacement": ({ jobId }: { jobId: string }) =>
@@ -263,6 +266,16 @@ function restartedText({ jobs, groups }: Restarted): string {
     return names.length === 0 ? [] : `the ${kind}${names.length === 1 ? "" : "s"} ${list}`;
   };
   return [named("job", jobs), named("group", groups)].flat().join(", and ");
+}
+
+function awaitsRepairText({ jobs, trialAtMs }: { jobs: readonly string[]; trialAtMs?: number }, nowMs: number): string {
+  const [failed, which] =
+    jobs.length === 1 ? ["A replacement has failed in job", "it"] : ["Replacements have failed in the jobs", "each"];
+  return (
+    `${failed} ${someNames(jobs)}. ` +
+    `Optional moves wait until ${which} is healthy, or its job is changed, stopped or excluded with --rebalance-except.` +
+    (trialAtMs === undefined ? "" : ` After ${formatUtcTime(trialAtMs, nowMs)} UTC, one other group may try.`)
+  );
 }
 
 /** The sentence names the nodes, because the leader has asked Nomad only about those. */

@@ -2,6 +2,8 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "pino";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import { NO_SELECTION, selectJob, withSelection } from "../../../agents/nomad/steering/selection.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { ClientStanding, MoveSearch, MoveStep } from "../moves/move-step.js";
 import { failedCall, isTimeout, type Stay } from "../moves/stay.js";
@@ -12,7 +14,7 @@ import { JobTurns } from "../moves/job-turns.js";
 import type { MoveJudge, Placed } from "../moves/move-tracker.js";
 import { MoveLimit } from "../moves/move-limit.js";
 import { MoveSpacing, type MoveSpacingDeps } from "../moves/move-spacing.js";
-import type { AllocationMove, Attempt, DryRunRecord, Following, Ledger, StoredMove } from "../ledger.js";
+import type { AllocationMove, Attempt, DryRunRecord, Following, Ledger, Repair, StoredMove } from "../ledger.js";
 import { type RankedClient, type RankScope, WITHIN_EACH_POOL } from "../ranks/rank.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import { avoidedClients } from "../round/node-conditions.js";
@@ -28,10 +30,12 @@ import {
   type Cluster,
   followModeOf,
   isSingle,
+  leaveModeOf,
   movableAllocations,
   NO_POLICY,
   policiesOf,
   type RankedAllocation,
+  rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
@@ -45,6 +49,7 @@ import {
   type Proposal,
   withoutFailedOptional,
   reasonInLimit,
+  reasonToAwaitFirstMove,
 } from "./stay-rules.js";
 import { type Wait, Waits, type WaitsDeps } from "./waits.js";
 
@@ -160,6 +165,13 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     return isOptional(goal);
   }
 
+  isLeftAlone(repair: Repair, job?: MovableJob): boolean {
+    const selection = this.deps.selection?.() ?? NO_SELECTION;
+    const group = job && withSelection(job, selection).groups.get(repair.group);
+    const hasNoMode = group !== undefined && !(followModeOf(group) ?? rebalanceModeOf(group) ?? leaveModeOf(group));
+    return hasNoMode || selectJob(selection, repair) === "excepted";
+  }
+
   /** A leader that lacks the move's record or the ranks can tell only whether the replacement has come back. */
   hasMissed({ allocationId, goal }: StoredMove, { job, all, replacement }: Placed, { following }: Ledger): boolean {
     const attempt = following?.groupAttempts?.find((one) => one.allocationId === allocationId);
@@ -212,7 +224,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const found = this.#turns.find(jobs, check, {
       hasTurn: (name) =>
         mayCheck(name) &&
-        this.#needsCheck(name, moves) &&
+        this.#needsCheck(name, past) &&
         (ranked !== undefined || this.#jobs.withoutRanks.has(jobKey(name))) &&
         hasTurn(name, past, this.limit.value, this.deps.clock.nowMs()),
       // Jobs whose calls keep timing out would otherwise take every turn.
@@ -237,12 +249,13 @@ export class MovePlanner implements MoveSearch, MoveJudge {
    * A job that follows the ranks or runs on an ineligible node needs its check, because its moves can be urgent. Any other
    * job is skipped while it rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next free place at once.
    */
-  #needsCheck(name: JobName, moves: readonly AllocationMove[]): boolean {
+  #needsCheck(name: JobName, past: PastMoves): boolean {
     const job = this.#jobs.cached(name);
     if (job === undefined || [...job.groups.values()].some(followModeOf)) return true;
     if (this.#jobClients.runsOnAny(name, this.#cluster.ineligible)) return true;
-    const lacksPlace = ({ candidate, reason }: Wait) =>
-      reason.code === "too-many-replacements" && reasonInLimit(candidate.goal, moves, this.limit.value) !== undefined;
+    const lacksPlace = ({ candidate: { goal }, reason }: Wait) =>
+      reason.code === reasonInLimit(goal, past.moves, this.limit.value)?.code ||
+      reason.code === reasonToAwaitFirstMove(goal, past, this.deps.clock.nowMs())?.code;
     return !this.#resting.has(job) && !this.#waits.of(name).some(lacksPlace);
   }
 

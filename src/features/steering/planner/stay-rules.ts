@@ -8,6 +8,7 @@ import { type ProposedStop, reasonToStay } from "../moves/allocation-rules.js";
 import { MIN_LIMIT } from "../moves/move-limit.js";
 import { isOverdue } from "../moves/move-progress.js";
 import type { MoveSpacing } from "../moves/move-spacing.js";
+import { reasonInFirstMove, reasonInRepairs, type RepairState } from "../moves/repairs.js";
 import type { StayReason, Verdict } from "../moves/stay-reason.js";
 import type { SafeStop, StopGuard } from "../moves/stop-guard.js";
 import { RANK, type RankedClient } from "../ranks/rank.js";
@@ -24,7 +25,7 @@ import type { Rebalancer } from "./rebalance/rebalancer.js";
 import type { Room } from "./room.js";
 import type { Wait } from "./waits.js";
 
-export type PastMoves = Pick<Ledger, "moves" | "lastFailure" | "lastOptionalFailure">;
+export type PastMoves = Pick<Ledger, "moves" | "lastFailure" | "lastOptionalFailure"> & RepairState;
 
 /** Holds a move that would bring a gain, and all that a rule may read. */
 export interface Proposal extends Timing {
@@ -60,6 +61,8 @@ const RULES: readonly Rule[] = [
   reasonInJob,
   reasonToAwaitHeldClients,
   (move) => reasonNotToRepeat(move, usualWaitMs(move.candidate, move.delays)),
+  ({ candidate, observed: { job, nowMs }, past }) =>
+    isOptional(candidate.goal.name) ? reasonInRepairs(job, past, nowMs) : undefined,
   reasonToAwaitRest,
   reasonToAwaitClients,
   reasonToAwaitBusyTargets,
@@ -67,6 +70,7 @@ const RULES: readonly Rule[] = [
   (move) => reasonToWait(move.wait, move.targets, move),
   reasonToAwaitRanks,
   reasonToAwaitReplacements,
+  ({ candidate, past, observed }) => reasonToAwaitFirstMove(candidate.goal, past, observed.nowMs),
   // This can last for months, and must not cost a plan in each check.
   ({ guard, stop, signal }) => guard.reasonInRestarts(stop, signal),
   // A group without services changes nothing that a template watches.
@@ -189,6 +193,11 @@ function reasonToAwaitReplacements({ candidate, past, limit, observed }: Proposa
   if (tooMany !== undefined) return tooMany;
   const optionalPause = isUrgent ? undefined : pauseAfter(lastOptionalFailure, observed.nowMs);
   return pauseAfter(lastFailure, observed.nowMs) ?? (optionalPause && { ...optionalPause, isOptional: true });
+}
+
+export function reasonToAwaitFirstMove({ name }: Goal, past: PastMoves, nowMs: number): StayReason | undefined {
+  const open = past.moves.filter(({ goal }) => isOptional(goal));
+  return isOptional(name) ? reasonInFirstMove(open, past, nowMs) : undefined;
 }
 
 /** Returns a reason if so many moves await their replacements that none can begin for this goal. */

@@ -71,6 +71,8 @@ const REASON_WORDS: ReadonlyMap<string, string> = new Map(
     "other-moves-first": "other moves",
     "too-many-replacements": "other moves",
     "other-replacement": "other moves",
+    "first-move": "other moves",
+    "awaits-repair": "failed replacement",
     "retry-backoff": "last move missed",
     "reading-too-old": "slow servers",
     "ibrl-job": "IBRL's own",

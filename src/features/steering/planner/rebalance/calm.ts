@@ -33,7 +33,7 @@ interface Disturbance {
 }
 
 /** With these reasons, an allocation lacks only its turn. */
-const AWAITS_TURN = new Set<StayReason["code"]>(["queued", "too-many-replacements", "other-replacement"]);
+const AWAITS_TURN = new Set<StayReason["code"]>(["queued", "too-many-replacements", "other-replacement", "first-move"]);
 
 /** Returns a reason if a more important move of the group is still to come, or one of any job waits for its turn. */
 export function reasonToGiveWay({ group, isDryRun }: Candidate, allWaits: readonly Wait[]): StayReason | undefined {

@@ -145,13 +145,14 @@ describe("a failed replacement of rebalancing", () => {
     expect(await secondsUntilStop("api")).toBeLessThanOrEqual(withinSeconds);
   });
 
-  test("pauses the rebalancing of other jobs for five minutes", async () => {
-    const { model, addCrowdedJob, secondsUntilStop, crash } = cluster();
+  test("pauses the rebalancing of other jobs for five minutes, even if it recovers", async () => {
+    const { model, addCrowdedJob, secondsUntilStop, replacementIn, crash } = cluster();
     addCrowdedJob("batch");
     await model.passSeconds(60);
     addCrowdedJob("api");
     await secondsUntilStop("batch");
     await crash("batch");
+    Object.assign(replacementIn("batch"), { isLive: true, isHealthy: true, fields: {} });
     await model.passSeconds(120);
     expect(await model.stayCodes()).toContain("replacement-failed");
     expect(await secondsUntilStop("api")).toBeGreaterThanOrEqual(160);

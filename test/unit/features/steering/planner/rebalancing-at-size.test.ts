@@ -142,21 +142,29 @@ describe("rebalancing many jobs", () => {
   test("stores that a plan has timed out, moves the other jobs, and repeats that plan only after five minutes", async () => {
     const { model, passMinutes } = cluster(2);
     model.failures.set("plan job-0", "timeout");
+    model.afterCall = () => void (model.jobs.get("job-1")!.allocations.at(-1)!.isHealthy = true);
     await passMinutes(9.5);
-    expect([model.calls, model.errors]).toMatchObject([["stop job-1-0"], [{ code: "timeout" }]]);
+    expect([model.calls[0], model.errors]).toMatchObject(["stop job-1-0", [{ code: "timeout" }]]);
     expect((await model.ledger()).following?.stays[0]?.reason).toContain("plan job-0: timeout");
   });
 
   test("does not check the jobs that wait for a place among the moves, and gives a free one away in the next round", async () => {
     const { model, lists, passMinutes } = cluster(10);
     await passMinutes(7);
-    expect([model.calls.length, await model.stayCodes()]).toEqual([3, ["queued", "too-many-replacements"]]);
-    lists.length = 0;
-    await passMinutes(1.1);
-    expect(new Set(lists)).toEqual(new Set(["job-0", "job-1", "job-2"]));
-    for (const allocation of model.jobs.get("job-1")!.allocations) allocation.isHealthy = true;
-    await model.passSeconds(5);
+    const moveOn = async (openJobs: string[], code: string) => {
+      expect(await model.stayCodes()).toContain(code);
+      lists.length = 0;
+      await passMinutes(1.1);
+      expect(new Set(lists)).toEqual(new Set(openJobs));
+      const { length } = model.calls;
+      for (const allocation of model.jobs.get(openJobs[0]!)!.allocations) allocation.isHealthy = true;
+      await model.passSeconds(5);
+      expect(model.calls.length).toBeGreaterThan(length);
+    };
+    await moveOn(["job-0"], "first-move");
+    await passMinutes(0.5);
     expect(model.calls).toHaveLength(4);
+    await moveOn(["job-0", "job-1", "job-2"], "too-many-replacements");
   });
 
   test.each([

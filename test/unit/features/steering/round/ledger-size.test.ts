@@ -44,6 +44,7 @@ function ledgerWith(moved: number): Ledger {
   return {
     notes: [],
     moves: [{ ...move, phase: "replacing" }],
+    repairs: [{ ...move, failedAtMs: 1, holds: "all" }],
     actions: many(149, actionOf),
     refusals: many(100, (n) => ({ ...actionOf(n), ...(n < 50 && { untilMs: n }) })),
     following: {
@@ -78,7 +79,7 @@ describe("fitLedger", () => {
       stays: countOf(stays, 500),
       misses: countOf(withMisses(1), 250),
     }).toEqual(kept);
-    expect(fitted).toMatchObject({ moves: ledger.moves, actions: ledger.actions });
+    expect(fitted).toMatchObject({ moves: ledger.moves, repairs: ledger.repairs, actions: ledger.actions });
     expect([groupAttempts[0]?.jobId, groupAttempts.at(-1)?.jobId]).toEqual(["job-0", "job-499"]);
     expect(stays).toEqual(ledger.following?.stays.slice(0, stays.length));
     expect(bytesOf(fitted)).toBeLessThanOrEqual(MAX_LEDGER_BYTES);
