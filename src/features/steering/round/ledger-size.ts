@@ -1,4 +1,5 @@
 /** Keeps the ledger within the size of a KV value, because no move can begin or end while Consul refuses it. It does no I/O. */
+import { omitUndefined } from "../../../base/omit-undefined.js";
 import { encodeLedger, type Ledger } from "../ledger.js";
 
 /** Consul allows 512 KiB by default. */
@@ -50,9 +51,12 @@ function without(ledger: Ledger, dropped: ReadonlySet<object>): Ledger {
     actions: actions.filter(isKept),
     refusals: refusals?.filter(isKept),
     following: following && {
-      groupAttempts: following.groupAttempts?.filter(isKept),
+      ...following,
+      ...omitUndefined({
+        groupAttempts: following.groupAttempts?.filter(isKept),
+        dryRuns: following.dryRuns?.filter(isKept),
+      }),
       stays: following.stays.filter(isKept),
-      dryRuns: following.dryRuns?.filter(isKept),
     },
   };
 }
