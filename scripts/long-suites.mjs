@@ -96,6 +96,14 @@ export const LONG_SUITES = [
     tests: long("restarts"),
   },
   {
+    name: "host-delay",
+    purpose:
+      "Updates four hosts from the last release, lets one sidecar run only 40 % of the time, and adds a millisecond to a host's links.",
+    needs: ["root"],
+    minutes: 9,
+    tests: long("host-delay"),
+  },
+  {
     name: "leaks",
     purpose:
       "Compares two heap snapshots of each thread of a sidecar and a leader. A retaining path that gains over 200 " +

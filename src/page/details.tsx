@@ -2,7 +2,7 @@
 import { aboutText, STALLED_NODE_NOTE, linkIssueText, linkNameText } from "../beacon/diagnosis/wording.js";
 import { percentText } from "../base/text/figure-text.js";
 import { formatUtcTime } from "../base/text/time-text.js";
-import { formatDuration, formatMs, formatUptime } from "../cli/terminal/format-values.js";
+import { formatDuration, formatMedianAndP95, formatMs, formatUptime } from "../cli/terminal/format-values.js";
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
 import { presentFaultText } from "../cli/faults/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
@@ -112,11 +112,15 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       ) : (
         <DefinitionList
           all={[
-            [
-              "Round trip",
-              `${text("latency", isBack)}${link.rtt === undefined ? "" : `, 95 % below ${formatMs(link.rtt.p95Us / 1_000)}`}`,
-            ],
+            ["Round trip", link.rtt === undefined ? text("latency", isBack) : medianAndP95Text(link.rtt)],
             ["Jitter", text("jitter", isBack)],
+            ["Usual round trip", link.usualUs === undefined ? undefined : formatMs(link.usualUs / 1_000)],
+            [
+              "Timing",
+              link.rtt && !link.isExact
+                ? "An end lacks kernel timestamps, so the times include the wait for a CPU."
+                : undefined,
+            ],
             ["Loss, round trip", valueText(link.lossRatio, "loss")],
             [`Loss → ${to}`, oneWayLoss(isBack)],
             [`Loss → ${from}`, oneWayLoss(!isBack)],
@@ -130,6 +134,10 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
       )}
     </>
   );
+}
+
+function medianAndP95Text({ p50Us, p95Us }: { p50Us: number; p95Us: number }): string {
+  return formatMedianAndP95({ ms: p50Us / 1_000, p95Ms: p95Us / 1_000 });
 }
 
 function HostDetails({ name }: { name: string }) {
@@ -146,6 +154,7 @@ function HostDetails({ name }: { name: string }) {
           ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && INVALID_KNOWN_DATE_WARNING],
           ["Silence", silences.length === 0 ? undefined : silences.map(presentFaultText).join(" ")],
+          ["Host delay", node.hostDelay && medianAndP95Text(node.hostDelay)],
           ["Load", node.isTooBusy && STALLED_NODE_NOTE],
           ["Nomad", nomadStateOf(name)?.lines.join(" ")],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],

@@ -8,6 +8,7 @@ import type { CandidateStatus, Evaluator } from "./evaluate/evaluator.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
 import { type TargetContext, targetEnds } from "./evaluate/target-ends.js";
 import type { LinkTarget } from "./file/policy.js";
+import { warningsByCause } from "./node-warnings.js";
 
 export interface Instance {
   /** The Consul node name and the service ID on that node identify the instance. */
@@ -20,12 +21,14 @@ export interface Instance {
 export interface RoutedInstance extends Instance {
   status: CandidateStatus;
   scorePpm: number;
+  /** True if the instance is behind the others only because its node is short of CPU. */
+  isStarved?: true;
 }
 
 export interface Route {
   /**
    * The best instance comes first. Instances on excluded nodes are omitted, and so are those on bad nodes unless no
-   * other remains.
+   * other remains. Those on starved nodes come last.
    */
   instances: RoutedInstance[];
   decision: Decision;
@@ -61,12 +64,26 @@ function isMissing(target: LinkTarget, context: TargetContext): boolean {
 }
 
 async function rankInstances(instances: readonly Instance[], input: DecideInput): Promise<Route> {
-  const decision = await decide({ ...input, among: new Set(instances.map(({ node }) => node)) });
-  const chosen = decision.usable().flatMap(({ node, status, scorePpm }) =>
+  const { faulty, starved } = warningsByCause(input.nodes, input.nowMs);
+  const among = new Set(instances.map(({ node }) => node));
+  const decision = await decide({ warned: new Map([...starved, ...faulty]), ...input, among });
+  const first = instancesInOrder(instances, decision);
+  // A starved node still serves, and its load must not fall on the others for want of an address.
+  const behind = new Set(
+    [...starved.keys()].filter(
+      (node) => among.has(node) && !faulty.has(node) && !first.some((one) => one.node === node),
+    ),
+  );
+  const last =
+    behind.size === 0 ? [] : instancesInOrder(instances, await decide({ ...input, among: behind, warned: new Map() }));
+  return { instances: [...first, ...last.map((one) => ({ ...one, isStarved: true as const }))], decision };
+}
+
+function instancesInOrder(instances: readonly Instance[], decision: Decision): RoutedInstance[] {
+  return decision.usable().flatMap(({ node, status, scorePpm }) =>
     instances
       .filter((instance) => instance.node === node)
       .sort((a, b) => (a.id < b.id ? -1 : 1))
       .map((instance) => ({ ...instance, status, scorePpm })),
   );
-  return { instances: chosen, decision };
 }

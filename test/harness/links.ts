@@ -62,6 +62,7 @@ export function linkReportAbout(peerSeed: number, parts: Partial<SignedLinkRepor
       : {
           rtt: { minUs: 9_000, p50Us: 10_000, p95Us: 12_000, p99Us: 15_000 },
           jitterUs: 500,
+          isExact: true,
           pdv: { p95Us: 3_000, p99Us: 6_000 },
         }),
     ...parts,

@@ -91,3 +91,10 @@ function stateOf(
   const listed = workloads === null ? undefined : Array.from({ length: workloads }, (_, i) => workload(i + 1));
   return verifiedState({ node, issuedAtMs, workloads: listed } as Partial<NodeState>, by);
 }
+
+/** A node that is short of CPU signs these fields. */
+export const STARVED = {
+  isTooBusy: true,
+  starvedSinceMs: NOW_MS - 60_000,
+  hostDelay: { p50Us: 10_000, p95Us: 55_000 },
+} as const;

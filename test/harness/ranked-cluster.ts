@@ -21,7 +21,7 @@ import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
 import { guardOf } from "./stuck-jobs.js";
 import { KvStore } from "./kv-store.js";
 import { linkReportAbout } from "./links.js";
-import { bareView, fullView, unobserved } from "./node-views.js";
+import { bareView, fullView, STARVED, unobserved } from "./node-views.js";
 import { identity, NOW_MS } from "./records.js";
 import { seededRandom } from "./seeded-random.js";
 import { VirtualTime } from "./virtual-time.js";
@@ -57,6 +57,7 @@ export interface HostSpec {
   /** The tags of its database. */
   tags?: string[];
   isLossy?: boolean;
+  isStarved?: boolean;
   lacksSidecar?: boolean;
   isDown?: boolean;
   writeError?: NomadError | undefined;
@@ -85,7 +86,9 @@ export class RankedCluster {
   /** The allocations of users' jobs, in the format of Nomad's JSON API. */
   allocations: { JobID: string; ClientStatus: string }[] = [];
   /** A replacement for the round trips of zones that are 10 ms apart. */
-  rttOf: ((a: HostSpec, b: HostSpec) => { minUs: number; p50Us: number }) | undefined;
+  rttOf:
+    | ((a: HostSpec, b: HostSpec) => { minUs: number; p50Us: number; jitterUs?: number; isExact?: boolean })
+    | undefined;
   /** Says which links lose packets, besides those of a host that `isLossy`. */
   losesPackets: ((a: HostSpec, b: HostSpec) => boolean) | undefined;
   isViewStale = false;
@@ -201,7 +204,7 @@ export class RankedCluster {
         .filter((peer) => chosen.includes(peer.name))
         .map((peer) => {
           const us = rttUs(peer);
-          const { minUs = us, p50Us = us } = this.rttOf?.(host, peer) ?? {};
+          const { minUs = us, p50Us = us, jitterUs = 500, isExact = true } = this.rttOf?.(host, peer) ?? {};
           const rtt = { minUs, p50Us, p95Us: p50Us, p99Us: p50Us };
           const probes = Math.min(host.probes ?? Infinity, peer.probes ?? Infinity);
           const isLosing = isLossy || peer.isLossy || this.losesPackets?.(host, peer);
@@ -211,6 +214,8 @@ export class RankedCluster {
             peer: peer.name,
             peerKey: peer.signed.state.key.hex,
             rtt,
+            jitterUs,
+            isExact: (isExact || undefined) as true,
           };
         });
       const { beacon, state } = signed;
@@ -218,7 +223,16 @@ export class RankedCluster {
       return {
         ...(isNew ? unobserved(signed) : signed),
         beacon: { ...beacon, record: { ...beacon.record, ...price } },
-        state: { ...state, record: { ...state.record, links, nomadNodeId: name, ...(label && { zone: label }) } },
+        state: {
+          ...state,
+          record: {
+            ...state.record,
+            links,
+            ...(host.isStarved && STARVED),
+            nomadNodeId: name,
+            ...(label && { zone: label }),
+          },
+        },
       };
     });
     this.#views = withNetworkValues(views, NOW_MS);

@@ -157,6 +157,10 @@ export class SimulatedHost {
   forgeState: (state: NodeState) => NodeState = (state) => state;
   /** Returns how late a timer of the sidecar fires. A test replaces it to starve the sidecar of CPU time. */
   timerDelayMs: () => number = () => 0;
+  /** If true, the kernel stamps the sidecar's packets. A link's times are exact if that holds for both ends. */
+  hasTimestamps = false;
+  /** Returns how long a packet waits for the sidecar. Without timestamps, that is part of the round trip. */
+  packetWaitMs: () => number = () => 0;
   /** Consul KV has this state. */
   published: Verified<NodeState> | undefined;
   writes = 0;

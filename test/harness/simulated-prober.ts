@@ -44,6 +44,7 @@ export class SimulatedProber {
   #senders = new Set<string>();
   #unknownSenderProbes = 0;
   #isCutOff = false;
+  #hostDelaysUs: number[] = [];
 
   /** `isLinked` tells links from peers that are probed only for their reputation, which the model leaves out. */
   constructor(
@@ -97,6 +98,7 @@ export class SimulatedProber {
       ),
       receiving: seenWithin(RECEIVING_WINDOW_MS).map(([id]) => id),
       reflector: { dropped },
+      hostDelaysUs: this.#hostDelaysUs.splice(0),
     } as unknown as ProbeReport;
     this.#restartLinksAfterOutage();
     this.scans.scanner.tick();
@@ -140,8 +142,10 @@ export class SimulatedProber {
       if (link.waiting.length > 0) for (const late of link.waiting.splice(0)) this.#count(link, late);
       session.warmUpProbesLeft = 0;
       session.log.add(sequence, 0n, 0n);
-      const rttUs = rttMs * 1_000;
-      this.#count(link, { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered: false });
+      const waitsMs = [host, peer].map((end) => (end.hasTimestamps ? 0 : end.packetWaitMs()));
+      const rttUs = waitsMs.reduce((sum, ms) => sum + ms, rttMs) * 1_000;
+      const sample = { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered: false } as const;
+      this.#count(link, host.hasTimestamps && peer.hasTimestamps ? { isExact: true, ...sample } : sample);
     } else {
       if (session.warmUpProbesLeft-- > 0) return;
       link.lost = { outcome: "lost", sequence, sentAtMs };
@@ -162,6 +166,7 @@ export class SimulatedProber {
     let seen = this.#incoming.get(sender);
     if (seen?.session !== session) this.#incoming.set(sender, (seen = { session, answered: 0, atMs: 0 }));
     seen.atMs = this.network.time.nowMs();
+    if (this.host.hasTimestamps) this.#hostDelaysUs.push(1_000 * this.host.packetWaitMs());
     return seen.answered++;
   }
 

@@ -194,9 +194,10 @@ class CachedHistory extends LinkHistory {
     super.add(...step);
   }
 
-  override baseline(own: string, peer: string) {
-    if (!this.#baselines.has(peer)) this.#baselines.set(peer, super.baseline(own, peer));
-    return this.#baselines.get(peer);
+  override baseline(own: string, peer: string, isExact = false) {
+    const key = `${peer} ${isExact}`;
+    if (!this.#baselines.has(key)) this.#baselines.set(key, super.baseline(own, peer, isExact));
+    return this.#baselines.get(key);
   }
 }
 

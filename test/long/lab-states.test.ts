@@ -90,7 +90,8 @@ test("status line: goes from measuring to good after the start, and is never bad
   }, WITHIN);
   expect(
     [...earlyStatusLines].filter(
-      (said) => !/^(Still measuring: |Checking N of |No link is measured yet)|too busy to measure/.test(said),
+      (said) =>
+        !/^(Still measuring: |Checking N of |No link is measured yet)|too busy to measure|short of CPU/.test(said),
     ),
   ).toEqual(["All N links are good."]);
   await expectStatusLine("All 10 links are good.");

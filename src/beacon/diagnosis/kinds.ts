@@ -26,7 +26,7 @@ export const FINDING_KINDS = [
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
 
-/** `bad` raises an alarm. `degraded` is a warning, and no workload is moved for it. */
+/** `bad` raises an alarm. `degraded` is a warning, and work avoids the node only if it is starved. */
 export const FAULT_LEVELS = ["bad", "degraded"] as const;
 export type FaultLevel = (typeof FAULT_LEVELS)[number];
 

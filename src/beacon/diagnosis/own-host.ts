@@ -9,7 +9,7 @@ import type { NodeView } from "../trust/node-view.js";
 import { wrongClocksOf } from "./causes/clocks.js";
 import { findClosedGroup } from "./causes/closed-group.js";
 import type { Network } from "./evidence/network.js";
-import { faultsByLink, type Finding, findingsOf, linksDespiteClocks } from "./findings.js";
+import { compareFindings, faultsByLink, type Finding, findingsOf, linksDespiteClocks } from "./findings.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue } from "./link-issue.js";
 import {
   applySilences,
@@ -19,6 +19,7 @@ import {
   type SilenceFilter,
   silenceLookup,
 } from "./silences/matching.js";
+import { starvedFinding } from "./summary/node-findings.js";
 
 export interface HostDiagnosis {
   /** The state is absent while none of the node's links has enough probes. */
@@ -57,7 +58,8 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const all = [...measuredLinks(read, nowMs), ...read.flatMap((view) => oneSidedLinks(view, isUnread, nowMs))];
   const links = linksDespiteClocks(all, wrongClocksOf(nodes));
   const faults = faultsByLink({ links, nodes, nowMs });
-  const found = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
+  const ofLinks = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
+  const found = ofLinks.concat(starvedFinding(own) ?? []).sort(compareFindings);
   const withSilences = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
   const { findings: visible, isSilenced: isAccepted } = withSilences(

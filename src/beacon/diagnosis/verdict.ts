@@ -17,6 +17,7 @@ import type { FaultLevel } from "./kinds.js";
 import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./summary/agent-findings.js";
 import { type DownWorkloadReport, downWorkloadsOf } from "./summary/down-workloads.js";
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
+import { findLatencyRises, type LatencyRise } from "./summary/latency-rises.js";
 import { markCutOffHosts } from "./summary/members.js";
 import {
   flappingFindings,
@@ -89,6 +90,8 @@ export interface ClusterHealth
   readyInMs?: number;
   /** The ports that are slower than they should be. They affect no level. Absent if there is none. */
   slowPorts?: readonly (SlowPort & { node: string })[];
+  /** The latencies that have risen without a fault. They affect no level. Absent if there is none. */
+  rises?: readonly LatencyRise[];
   /** The node that cannot deliver the notifications. That affects no level. */
   stuckSender?: string;
   /**
@@ -276,17 +279,20 @@ function unsilencedLinksOf({ judged, silencedLinks }: Diagnosis & Silenced): Dia
 }
 
 /** Returns the fields that the outputs mention, and that affect neither the state nor the level. */
-function remarksOf({ present, bad }: Diagnosis, { nodes, nowMs }: ClusterHealthInputs) {
+function remarksOf({ present, bad, judged, faults }: Diagnosis, { nodes, nowMs }: ClusterHealthInputs) {
   const views = [...present.values()];
   const slowPorts = views.flatMap(
     ({ name, state }) => state?.record.slowPorts?.map((port) => ({ node: name, ...port })) ?? [],
   );
   const ends = new Set(bad.flatMap(endsOf));
   const justStarted = views.filter((view) => ends.has(view.name) && hasJustStarted(view, nowMs));
+  const sound = judged.filter((link) => !faults.has(link));
+  const rises = findLatencyRises(sound, (node) => present.get(node)?.state?.record.zone);
   const isStarting = nodes.length === 0;
   const hasSidecar = nodes.some(({ trust }) => trust !== "no-sidecar" && trust !== "federated");
   return omitUndefined({
     slowPorts: slowPorts.length > 0 ? slowPorts : undefined,
+    rises: rises.length > 0 ? rises : undefined,
     justStarted: justStarted.length > 0 ? justStarted.map(({ name }) => name) : undefined,
     stuckSender: views.find(({ state }) => state?.record.hasOverdueMessage)?.name,
     isStarting: isStarting || undefined,

@@ -3,7 +3,7 @@ import { percentText } from "../../base/text/figure-text.js";
 import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
-import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords } from "./causes/node-causes.js";
+import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords, starvedWords } from "./causes/node-causes.js";
 import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
@@ -52,6 +52,7 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "gap") return gapWords(hint);
   if (hint?.type === "new-key") return newKeyWords(locationText(finding));
   if (hint?.type === "nomad-client") return nomadClientWords(locationText(finding));
+  if (hint?.type === "starved") return starvedWords(locationText(finding), hint.p95Us);
   if (hint?.type === "target-host") return targetHostWords(finding, hint.service);
   if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;

@@ -46,6 +46,8 @@ export interface LinkValues {
   /** The round-trip time is absent if neither end probes, or if no reply could be timed. */
   rtt?: { p50Us: number; p95Us: number };
   jitterUs?: number;
+  /** True if the times of both ends are exact. Otherwise they can include the hosts' wait for a CPU. */
+  isExact?: true;
   /** The round-trip loss ratio is 1 if no probe got a reply. */
   lossRatio?: number;
   /** The one-way loss ratios. They are absent if the direction of the loss is unknown. */
@@ -68,6 +70,8 @@ export interface LinkView extends LinkValues {
   fromB?: LinkEnd;
   /** The values over the whole windows of the two reports. Absent if neither end probes. */
   fiveMinutes?: LinkValues;
+  /** The usual median round-trip time. It is present only if both it and the current times are exact. */
+  usualUs?: number;
   /** True if one of the link's nodes is unresponsive (diagnosis/summary/unanswered.ts). */
   isUnanswered?: true;
   /**
@@ -272,7 +276,7 @@ function combineCurrentValues(
   fromA: LinkEnd | undefined,
   fromB: LinkEnd | undefined,
   fiveMinutes: LinkValues,
-): LinkValues {
+): LinkValues & Pick<LinkView, "usualUs"> {
   const [a, b] = [currentValuesOfEnd(fromA), currentValuesOfEnd(fromB)];
   const lossRatio = maxDefined(a?.lossRatio, b?.lossRatio) ?? 0;
   const p50Us = maxDefined(a?.rtt?.p50Us, b?.rtt?.p50Us);
@@ -280,13 +284,22 @@ function combineCurrentValues(
   // At total loss no round-trip time is shown, because the other end's value can be from before the outage.
   const isTimed = lossRatio < 1 && p50Us !== undefined && p95Us !== undefined;
   const ways = oneWayLoss(lossRatio, a, b, fiveMinutes);
+  const isExact = isTimed ? areBothExact(a, b) : undefined;
   return omitUndefined({
     rtt: isTimed ? { p50Us, p95Us } : undefined,
+    isExact,
+    usualUs: isExact && maxDefined(a?.usualUs, b?.usualUs),
     jitterUs: lossRatio < 1 ? maxDefined(a?.jitterUs, b?.jitterUs) : undefined,
     lossRatio,
     aToBLossRatio: ways.aToBLossRatio,
     bToALossRatio: ways.bToALossRatio,
   });
+}
+
+/** An end without a round-trip time does not count. */
+function areBothExact(...ends: (Pick<CurrentLinkValues, "rtt" | "isExact"> | undefined)[]): true | undefined {
+  const timed = ends.filter((end) => end?.rtt !== undefined);
+  return (timed.length > 0 && timed.every((end) => end?.isExact)) || undefined;
 }
 
 /** Takes the direction of the loss from the ends' current counts, or from the five minutes if those have none. */
@@ -314,8 +327,8 @@ function splitLoss(lossRatio: number, aToB: number, bToA: number): LinkValues {
 /** Returns an end's current values, or undefined if it sends no probes. Without a recent probe, its window counts. */
 function currentValuesOfEnd(end: LinkEnd | undefined): CurrentLinkValues | undefined {
   if (end?.loss === undefined) return undefined;
-  const { present, rtt, jitterUs } = end.report;
-  return present ?? omitUndefined({ lossRatio: end.loss.ratio, rtt, jitterUs });
+  const { present, rtt, jitterUs, isExact } = end.report;
+  return present ?? omitUndefined({ lossRatio: end.loss.ratio, rtt, jitterUs, isExact });
 }
 
 /**
@@ -345,6 +358,7 @@ function worseWindowValues(fromA?: LinkEnd, fromB?: LinkEnd): LinkValues {
   return omitUndefined({
     rtt: p50Us === undefined || p95Us === undefined ? undefined : { p50Us, p95Us },
     jitterUs: maxDefined(a?.jitterUs, b?.jitterUs),
+    isExact: areBothExact(a, b),
     lossRatio,
     aToBLossRatio: isExplained ? aToB : undefined,
     bToALossRatio: isExplained ? bToA : undefined,

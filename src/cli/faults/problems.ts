@@ -191,7 +191,7 @@ function otherLinksText(verdict: ClusterHealth, named = 0): string | undefined {
   const good = measured - named - silencedLinks.length;
   if (bad.length + degraded.length > named) return undefined;
   if (undecided > 0) return `${undecided} of ${allLinks} links ${undecided === 1 ? "shows" : "show"} signs of a fault.`;
-  if (good <= 0 || findings.some(({ kind, hint }) => kind === "too-busy" || hint?.type === "all-overdue"))
+  if (good <= 0 || findings.some(({ kind, hint }) => (kind === "too-busy" && !hint) || hint?.type === "all-overdue"))
     return undefined;
   if (silencedLinks.length > 0) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} good.`;
   if (measured < allLinks) return `${good} of ${allLinks} links ${good === 1 ? "is" : "are"} confirmed as good.`;

@@ -10,7 +10,7 @@ import { firstNamesText, reportedFailures } from "../../beacon/diagnosis/summary
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { aboutText, locationText } from "../../beacon/diagnosis/wording.js";
+import { aboutText, labelText, locationText } from "../../beacon/diagnosis/wording.js";
 import { percentText, timeText } from "../../base/text/figure-text.js";
 import { groupBy } from "../../base/group-by.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
@@ -92,6 +92,7 @@ function remarksOf(verdict: ClusterHealth, nowMs: number): Sentences {
   const unsent =
     stuckSender && `Notifications are not being delivered: run \`hypercore notify test\` on ${stuckSender}.`;
   return [
+    risesText(verdict),
     pause && pauseText(pause, nowMs),
     unsent,
     slowPortsText(verdict),
@@ -225,8 +226,11 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   const usual = hosts - new Set(silenced.flatMap(({ nodes }) => nodes)).size;
   return {
     text: measured === 1 ? "The only link is good." : `All ${measured} links are good.`,
-    proof: [usual < 2 ? undefined : `${usual} nodes reach each other as usual.`, lastFaultText(last, nowMs)],
-    advice: [tested && adviceWhenGood(tested)],
+    proof: [
+      usual < 2 || verdict.rises ? undefined : `${usual} nodes reach each other as usual.`,
+      lastFaultText(last, nowMs),
+    ],
+    advice: [tested && adviceWhenGood(tested, verdict)],
   };
 }
 
@@ -282,7 +286,9 @@ function distanceText({ slowest, farNode }: LinkTestSummary): string | undefined
 }
 
 /** Only JSON has this advice. */
-function adviceWhenGood(tested: LinkTestSummary): string {
+function adviceWhenGood(tested: LinkTestSummary, { rises }: ClusterHealth): string {
+  if (rises !== undefined)
+    return "The rise is too small for a fault. If it matters, look for a longer route or a full queue.";
   const usual = "Loss and latency between these nodes are normal";
   const distance = distanceText(tested);
   return distance === undefined ? `${usual}.` : `${usual}, but ${distance}`;
@@ -366,6 +372,16 @@ function lastFaultText(last: EndedFault | undefined, nowMs: number): string | un
   const day = (ms: number): string => formatIsoTime(ms).slice(0, 10);
   const when = day(last.untilMs) < day(nowMs) ? "yesterday at" : "at";
   return `The last network fault ended ${when} ${formatUtcTime(last.untilMs, nowMs)} UTC: ${incidentText(last)}`;
+}
+
+function risesText({ rises: [first, ...others] = [] }: ClusterHealth): string | undefined {
+  if (first === undefined) return undefined;
+  const zones = "zones" in first ? [...new Set(first.zones)].map((zone) => labelText("zone", zone)) : [];
+  const where =
+    "node" in first ? `of ${first.node}` : `${zones.length > 1 ? "between" : "within"} ${zones.join(" and ")}`;
+  const usual = timeText(first.usualUs).replace(" ms", "");
+  const more = others.length === 0 ? "" : ` It has also risen in ${pluralize(others.length, "other place")}.`;
+  return `The latency ${where} is ${timeText(first.rttUs)}, usually ${usual}.${more}`;
 }
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {

@@ -32,6 +32,7 @@ function metricsNodeJson(view: NodeView) {
     loss: lossRatio === undefined ? undefined : { ratio: lossRatio },
     /** Says who measured latency, jitter and loss. It is `itself` until another node has measured them. */
     measuredBy: figures.measuredBy,
+    hostDelay: figures.hostDelay,
     queueDepth: figures.queueDepth,
     pricePerGb,
     /** True if no price was configured. */

@@ -37,7 +37,7 @@ function linkJson(link: LinkView) {
      * `present` has the current values, which tables and policies use. The sibling fields `latency`, `jitter` and
      * `loss` cover the last five minutes.
      */
-    present: { noAnswer: hasNoAnswer(link), ...linkMeasurementsJson(link) },
+    present: { noAnswer: hasNoAnswer(link), ...linkMeasurementsJson(link), usualLatency: durationJson(link.usualUs) },
     estimate: durationJson(estimateUs),
     /** Gives the throughput in each direction, as measured by the latest bandwidth test. */
     bandwidth: { aToB: bandwidthTestJson(link.aToBTest), bToA: bandwidthTestJson(link.bToATest) },
@@ -49,7 +49,12 @@ function linkJson(link: LinkView) {
 function linkMeasurementsJson(link: LinkValues & Pick<LinkView, "state" | "estimateUs">) {
   const latency = linkLatency(link);
   return {
-    latency: latency && { ms: latency.ms, p95Ms: usToMs(link.rtt?.p95Us), source: latency.source },
+    latency: latency && {
+      ms: latency.ms,
+      p95Ms: usToMs(link.rtt?.p95Us),
+      source: latency.source,
+      exact: link.isExact === true,
+    },
     jitter: durationJson(link.jitterUs),
     loss:
       link.lossRatio === undefined

@@ -43,6 +43,8 @@ const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (k
 type LinkRow = LinkView & {
   trouble: LinkIssue["kind"] | undefined;
   isSilenced: boolean;
+  /** A pipe has no such mark, because programs read its numbers. */
+  isMarkedInexact: boolean;
   shown: Pick<LinkView, "state" | "reason">;
 };
 
@@ -56,7 +58,8 @@ export const LINK_COLUMNS: Columns<LinkRow> = {
       const { trouble } = link;
       const latency = linkLatency(link);
       if (latency === undefined) return hasNoAnswer(link) ? KINDS["no-answer"].words.short : "unmeasured";
-      return `${trouble === "slow" ? "!" : ""}${latency.source === "estimated" ? "~" : ""}${formatMs(latency.ms)}`;
+      const mark = latency.source === "estimated" ? "~" : link.isMarkedInexact ? "≤" : "";
+      return `${trouble === "slow" ? "!" : ""}${mark}${formatMs(latency.ms)}`;
     },
     color: markColor,
   },
@@ -147,7 +150,8 @@ export function linkTable(
       const isSilenced = link.isUnanswered
         ? silencedDown.has(link.a.name) || silencedDown.has(link.b.name)
         : silencedLinks.has(trouble);
-      return { trouble: trouble?.kind, isSilenced, shown: linkStateIgnoringRttDispute(link), ...link };
+      const isMarkedInexact = options.columns !== Infinity && link.isExact !== true;
+      return { trouble: trouble?.kind, isSilenced, isMarkedInexact, shown: linkStateIgnoringRttDispute(link), ...link };
     }),
     options,
     [...(isTested ? [] : ["bandwidth"]), ...(needsFaultColumn ? [] : ["fault"])],
@@ -157,6 +161,7 @@ export function linkTable(
     laidOut,
     [...p50, ...loss].some((cell) => cell.includes("!")) && "! much slower than usual, or too much loss",
     links.some(({ state }) => state === "estimated") && "~ estimated from Consul's coordinates, not probed",
+    p50.some((cell) => cell.includes("≤")) && "≤ includes the wait for a CPU: an end lacks kernel timestamps",
     [p50, loss, ...Object.values(others)].some((cells) => cells.includes("-")) && "- unmeasured",
     unprobed > 0 && unprobedNote,
   );

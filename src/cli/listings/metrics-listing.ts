@@ -3,14 +3,21 @@
  * scripts can parse it, and adds one line per node with its name and state. An estimated or unmeasured value changes
  * only the text after the label. An untrusted node is shown without a beacon, and the reason goes to stderr.
  *
- * On a terminal the listing also shows the node's name and version and marks self-reported values. It shows a default
- * price or reputation as unknown.
+ * On a terminal the listing also shows the node's name, version and host delay, and marks self-reported values. It
+ * shows a default price or reputation as unknown.
  */
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { nodeDisplayValues } from "../terminal/figures.js";
 import { keyIdLabel } from "../terminal/columns.js";
 import { labelledLines, joinLines } from "../terminal/printable.js";
-import { formatDollars, staleSuffix, formatMs, formatPercent, formatScore } from "../terminal/format-values.js";
+import {
+  formatDollars,
+  staleSuffix,
+  formatMedianAndP95,
+  formatMs,
+  formatPercent,
+  formatScore,
+} from "../terminal/format-values.js";
 import { type NodeTableOptions, nodeStates } from "./node-state.js";
 
 /** Renders the listing without a trailing newline. */
@@ -70,6 +77,7 @@ export function nodeMetricsLines(view: NodeView, isTerminal: boolean, state?: st
           "  Latency:": text(figures.latencyMs, msText, estimated + measured),
           "  Jitter:": text(figures.jitterMs, msText, measured),
           "  Packet Loss:": text(figures.lossRatio, formatPercent, measured),
+          "  Host Delay:": isTerminal && figures.hostDelay && formatMedianAndP95(figures.hostDelay) + last,
           "  Queue Depth:": text(figures.queueDepth, String, last),
           "  Price/GB:": text(price, formatDollars, "", "unknown"),
           "  Reputation:": text(figures.reputation, formatScore, "", `unknown${declaredSuffix}`),

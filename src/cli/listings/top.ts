@@ -220,7 +220,7 @@ function detailLines(
   const options = { columns, color: false, verdict };
   const known = node && [
     linkTable(markUnresponsiveNodeLinks(linksOfNode(node, nodes, nowMs), nodes, verdict), options, node),
-    ...(node.state?.record.isTooBusy ? wrapWords(STALLED_NODE_NOTE, columns) : []),
+    ...(node.state?.record.isTooBusy && !node.state.record.hostDelay ? wrapWords(STALLED_NODE_NOTE, columns) : []),
     "",
     ...nodeMetricsLines(node, true).filter(Boolean).map(printable),
   ];

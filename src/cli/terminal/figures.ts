@@ -32,6 +32,8 @@ export function nodeDisplayValues(view: NodeView) {
     /** Says who measured latency, jitter and loss: other nodes, only the node itself, or nobody (undefined). */
     measuredBy: source === "links" ? ("others" as const) : isSelfReported ? ("itself" as const) : undefined,
     jitterMs: divideIfKnown(network.jitterUs, 1_000),
+    /** How long packets waited for the node's sidecar, as the node reports it. */
+    hostDelay: state?.hostDelay && { ms: state.hostDelay.p50Us / 1_000, p95Ms: state.hostDelay.p95Us / 1_000 },
     /** The ratio ranges from 0 to 1. */
     lossRatio: network.lossRatio,
     queueDepth: record?.queueDepth,

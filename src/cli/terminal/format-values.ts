@@ -18,6 +18,10 @@ export function formatMs(ms: number): string {
   return `${formatMsNumber(ms)} ms`;
 }
 
+export function formatMedianAndP95({ ms, p95Ms }: { ms: number; p95Ms: number }): string {
+  return `${formatMs(ms)}, 95 % below ${formatMs(p95Ms)}`;
+}
+
 /** Formats milliseconds with two decimals, or with three below 0.1 ms, so that a few microseconds do not look like 0. */
 export function formatMsNumber(ms: number): string {
   return ms.toFixed(ms > 0 && ms < 0.0995 ? 3 : 2);

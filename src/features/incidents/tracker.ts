@@ -346,7 +346,7 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
   const counters = mergeCounters(incident.finding.counters, fault.finding.counters);
-  const hint = updatedHint(incident.finding, fault.finding);
+  const hint = updatedHint(incident.finding, fault.finding, finding);
   return {
     ...incident,
     finding: { ...finding, links, ...(counters.length > 0 && { counters }), ...(hint && { hint }) },
@@ -354,7 +354,10 @@ function withWorst(incident: Incident, fault: Fault): Incident {
   };
 }
 
-function updatedHint({ hint: before }: Finding, now: Finding): Finding["hint"] {
+function updatedHint({ hint: before }: Finding, now: Finding, worst: Finding): Finding["hint"] {
+  // A lack of CPU does not explain a delay of the network. Like other figures, the longest wait is kept.
+  if (now.hint?.type === "starved" && worst.kind !== now.kind) return undefined;
+  if (now.hint?.type === "starved" && before?.type === "starved" && before.p95Us > now.hint.p95Us) return before;
   // The nodes of a closed group report its end one by one.
   if (before?.type === "group" && now.hint?.type === "group" && before.size > now.hint.size) return before;
   // An agent's warnings name the cause a minute after the fault has begun, and more servers can fail.

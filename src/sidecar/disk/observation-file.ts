@@ -3,7 +3,7 @@ import { join } from "node:path";
 import type { SavedLink } from "../../beacon/diagnosis/detect/fault-log.js";
 import * as json from "../../base/json/json-fields.js";
 import { MAX_RTT_US } from "../../beacon/records/codecs/beacon-codec.js";
-import { name, type RecordOf, PPM, stringEnum } from "../../base/fields.js";
+import { name, type RecordOf, PPM, stringEnum, trueOrAbsent } from "../../base/fields.js";
 import { peerFaultField } from "../../beacon/records/codecs/link-codec.js";
 import type { PeerFault } from "../../beacon/records/record.js";
 import { readDocument, writeDocument } from "./atomic-file.js";
@@ -36,7 +36,7 @@ const series = json.object({
 const savedLink = json.object({
   peer: name,
   watchedSinceMs: json.time,
-  fastest: json.optional(json.object({ usualUs: rttUs, spreadUs: rttUs })),
+  fastest: json.optional(json.object({ usualUs: rttUs, spreadUs: rttUs, isExact: trueOrAbsent })),
   counts: json.optional(json.object({ sent: counter, lost: counter, atMs: json.time })),
   series: json.array(series),
 });

@@ -115,10 +115,11 @@ export function createProbe(
     },
     {
       onSamples: (samples) => telemetry.onSamples(samples),
-      onReport: ({ reflector, callers, scans, skipped, rateLimitingPeerIds = [] }) => {
+      onReport: ({ reflector, callers, scans, skipped, hostDelaysUs = [], rateLimitingPeerIds = [] }) => {
         // The faults must include this report's samples before the next state is signed.
         if (port.isPublished) links.updateFaults();
         telemetry.onReport(links.summary(), links.linked(), reflector);
+        telemetry.onHostDelays(hostDelaysUs);
         telemetry.onScanTotals(scans);
         for (const id of rateLimitingPeerIds) telemetry.onRateLimit(peers.get(id)?.name);
         skippedPeers.update(skipped);
@@ -156,7 +157,7 @@ export function createProbe(
     advertiseAddr: settings.advertiseAddr,
     readMtu: settings.probeScans ? host.readMtu : undefined,
     peers: settings.probePeers,
-    baselineOf: (peer) => history.baseline(self.nodeRef?.node ?? "", peer),
+    baselineOf: (peer, isExact) => history.baseline(self.nodeRef?.node ?? "", peer, isExact),
     saved: host.saved,
     onJudged: (faults, nowMs) => {
       faultTelemetry.logChanges(faults, nowMs);

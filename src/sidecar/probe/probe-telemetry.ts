@@ -87,6 +87,10 @@ export class ProbeTelemetry {
     }
   }
 
+  onHostDelays(delaysUs: readonly number[]): void {
+    for (const us of delaysUs) this.deps.metrics.hostDelay.observe(us / 1e6);
+  }
+
   onScanTotals({ bytes = 0, error }: Partial<ProbeReport["scans"]> = {}): void {
     const { metrics, logger } = this.deps;
     metrics.scanBytes.inc(Math.max(0, bytes - this.#scanBytes));

@@ -52,7 +52,8 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
     return { status: "passing", state: undefined, subject: "", output: "No link of this node is measured yet." };
   const { node, state, findings, troubles, silenced, silencedIssues, atMs } = network;
   const at = `${new Date(atMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
-  const finding = findings.find(({ scope }) => scope === "host") ?? findings.find(isBoundaryOrClusterFinding);
+  const finding =
+    findings.find(({ scope, worst }) => scope === "host" && worst) ?? findings.find(isBoundaryOrClusterFinding);
   if (finding?.worst !== undefined) {
     const { kind, scope, worst } = finding;
     const { silence } = silenced.find((one) => one.kind === kind && one.scope === scope) ?? {};
@@ -84,6 +85,10 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
       `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}. ${causesText(counters) ?? ""}`.trimEnd();
     return { status: "passing", state, subject: [state, ...peers.sort()].join() + countersSubject(counters), output };
   }
+  const starved = findings.find(({ hint }) => hint?.type === "starved");
+  const words = starved && causeWordsOf(starved);
+  if (words !== undefined)
+    return { status: "passing", state, subject: words.text, output: `${words.text} ${words.proof} ${words.cure}` };
   // A bad link that is only silenced has been listed above, so any that remains is accepted.
   const accepted = silenced.find(({ silence }) => silence.mode === "accepted");
   if (accepted !== undefined || silencedIssues.some(({ level }) => level === "bad")) {

@@ -127,6 +127,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "scanMtu",
   "stalledAtMs",
   "isTooBusy",
+  "starvedSinceMs",
   "unknownSender",
   "hasOverdueMessage",
   "downWorkloads",

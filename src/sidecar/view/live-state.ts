@@ -162,7 +162,8 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     /** An operator has marked the node's fault as known, but the KV value of that mark is not a valid end date. */
     hasUndatedKey: view.knownUntilMs === INVALID_ACKNOWLEDGEMENT_DATE || undefined,
     /** Set while the node's sidecar stalls so much that it publishes no latency or loss. */
-    isTooBusy: (isCurrent(view) && state?.isTooBusy) || undefined,
+    isTooBusy: (isCurrent(view) && state?.isTooBusy && !state.hostDelay) || undefined,
+    hostDelay: state?.hostDelay,
     zone: state?.zone,
     /** If this is false, the other fields hold the node's last known values. */
     isCurrent: isCurrent(view),

@@ -1,9 +1,11 @@
 /** Tests that the instances of a service are ordered by a policy. */
+import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { routeDocument, routeLine } from "../../../src/cli/placement/decisions/ranking.js";
 import type { DecideInput } from "../../../src/policy/decide.js";
 import { type Instance, type Route, route } from "../../../src/policy/route.js";
 import { evaluator } from "../../harness/candidates.js";
-import { bareView, fullView } from "../../harness/node-views.js";
+import { linkedView } from "../../harness/links.js";
+import { bareView, fullView, STARVED } from "../../harness/node-views.js";
 import { NOW_MS } from "../../harness/records.js";
 
 const latency = (ms: number) => ({ latency: { us: ms * 1_000, source: "measured" as const } });
@@ -105,5 +107,26 @@ describe("route with a link rule", () => {
     expect(nodesOf(await routed({ policies: { spawn: evaluator({ rules, unknown: { link: "reject" } }) } }))).toEqual(
       [],
     );
+  });
+});
+
+describe("route with a node that is short of CPU", () => {
+  const starved = (key: number) => linkedView(key, [], STARVED);
+  const instances = [on("node-1"), on("node-2"), on("node-3")];
+  const orderOf = async (...all: NodeView[]) => {
+    const document = routeDocument("web", await route(instances, { nodes: all, policies: {}, nowMs: NOW_MS }));
+    expect(document.leftOut).toEqual([]);
+    return document.instances.map(({ node, asGoodAsFirst }) => [node, asGoodAsFirst]);
+  };
+
+  test("puts its instances behind those of slower nodes", async () => {
+    expect(await orderOf(starved(1), fullView({ name: "node-2", key: 2, beacon: latency(90) }))).toEqual([
+      ["node-2", true],
+      ["node-1", false],
+    ]);
+  });
+
+  test("ranks as usual if all nodes are", async () => {
+    expect((await orderOf(starved(1), starved(2))).map(([, isAsGood]) => isAsGood)).toEqual([true, true]);
   });
 });

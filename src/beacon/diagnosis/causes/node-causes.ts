@@ -3,6 +3,7 @@
  * because an older reader ignores an unknown hint, but discards an incident of an unknown kind. Pure.
  */
 import type { CauseWords } from "./words.js";
+import { timeText } from "../../../base/text/figure-text.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
 
 export type NodeCauseHint =
@@ -10,6 +11,8 @@ export type NodeCauseHint =
   | { type: "new-key" }
   /** The node's sidecar has lost the Nomad client on its own host. */
   | { type: "nomad-client" }
+  /** The node's sidecar is short of CPU time. This is the 95th percentile of the host's delay. */
+  | { type: "starved"; p95Us: number }
   /** The records of all nodes are overdue. */
   | { type: "all-overdue" };
 
@@ -38,6 +41,15 @@ export function nomadClientWords(node: string): CauseWords {
     past: `The Nomad client on ${node} was down`,
     proof: "The sidecar on the same host cannot reach Nomad, so this is not a network problem.",
     cure: `Start Nomad on ${node}, and check its log. If Nomad was removed on purpose, restart the sidecar there.`,
+  };
+}
+
+export function starvedWords(node: string, p95Us: number): CauseWords {
+  return {
+    text: `${node} is short of CPU.`,
+    past: `${node} was short of CPU`,
+    proof: `Packets wait up to ${timeText(p95Us)} for its sidecar, which is not a network problem.`,
+    cure: `Check the CPU load and CPU quota of ${node}, and whether it is swapping.`,
   };
 }
 

@@ -12,6 +12,8 @@ export interface Baseline {
   usualUs: number;
   /** The link's 95th percentile usually exceeds its median by this much. */
   spreadUs: number;
+  /** True if the baseline comes from exact times. */
+  isExact?: true;
 }
 
 /** A rule holds if more than `share` of the replies take at least `limitUs`. */
@@ -215,9 +217,10 @@ export function lastBadProbeMs(probes: readonly CountedProbe[], baseline: Baseli
 
 /** Returns the baseline that the recent replies would give, or undefined if there are too few. */
 export function recentBaseline(probes: readonly CountedProbe[]): Baseline | undefined {
-  const sortedUs = recentReplies(probes).map(({ rttUs }) => rttUs);
-  if (sortedUs.length < MIN_PROBES) return undefined;
-  sortedUs.sort((a, b) => a - b);
+  const replies = recentReplies(probes);
+  if (replies.length < MIN_PROBES) return undefined;
+  const sortedUs = replies.map(({ rttUs }) => rttUs).sort((a, b) => a - b);
   const usualUs = Math.round(percentile(sortedUs, 0.5));
-  return { usualUs, spreadUs: Math.round(percentile(sortedUs, 0.95)) - usualUs };
+  const spreadUs = Math.round(percentile(sortedUs, 0.95)) - usualUs;
+  return { usualUs, spreadUs, ...(replies.every(({ isExact }) => isExact) && { isExact: true }) };
 }

@@ -30,6 +30,7 @@ interface LinkEntry {
   /** True from a restart of this sidecar until the link's first probe. `judgedAtMs` is then that of the earlier run. */
   isResumed?: boolean;
   isUndecided?: boolean;
+  exactUsualUs?: number | undefined;
   /** While the link has too few probes to be judged, this is the time of the first one. */
   newSinceMs?: number | undefined;
 }
@@ -95,6 +96,11 @@ export class FaultLog {
     return this.#links.get(peer)?.isUndecided === true;
   }
 
+  /** Returns the link's usual round-trip time, if it is known from exact times. */
+  exactUsualUs(peer: string): number | undefined {
+    return this.#links.get(peer)?.exactUsualUs;
+  }
+
   /**
    * Returns since when the link's baseline is known. Until the link has enough probes, it returns the time of the first
    * one, from which a reader sees that this sidecar has only just started.
@@ -149,7 +155,7 @@ export class FaultLog {
     // The outages of one event become long enough a few seconds apart, and the first must not pass for the only one.
     const affected = live.filter(({ link, faults }) => faults.some(isAlarm) || hasFallenSilent(link.probes));
     const isWidespread = affected.length > Math.max(1, live.length / 2);
-    for (const { link, entry, known, memory, baseline, faults, interruptions } of judged) {
+    for (const { link, entry, known, memory, baseline, exactUsualUs, faults, interruptions } of judged) {
       const isHeldBack = (fault: LinkFault): boolean =>
         isWidespread &&
         link.isDead !== true &&
@@ -166,6 +172,7 @@ export class FaultLog {
       this.#links.set(link.peer, {
         faults: all.sort(comparePriority).slice(0, MAX_LINK_FAULTS).sort(compareEnds),
         memory,
+        exactUsualUs,
         judgedAtMs: isResumed ? entry.judgedAtMs : nowMs,
         isResumed,
         isUndecided: link.scan?.isUndecided === true || (!all.some(isActive) && faults.some(isAlarm)),

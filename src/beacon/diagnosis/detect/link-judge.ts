@@ -14,7 +14,7 @@ import {
   type Interruption,
   MIN_OUTAGE_PROBES,
 } from "./outages.js";
-import { type CountedProbe, MIN_PROBES } from "./probes.js";
+import { type CountedProbe, MIN_PROBES, withOneKindOfTime } from "./probes.js";
 
 /** The link's stored history gives this baseline. Its oldest value was measured by `measuredSinceMs`. */
 export interface StoredBaseline extends Baseline {
@@ -29,6 +29,7 @@ export interface ProbedLink {
   probes: readonly CountedProbe[];
   usualUs?: number | undefined;
   spreadUs?: number;
+  isExact?: true;
   measuredSinceMs?: number;
   /** Absent if the link is not scanned. */
   scan?: ScanResult | undefined;
@@ -49,6 +50,8 @@ export interface LinkMemory {
 export interface Judgement {
   memory: LinkMemory;
   baseline: Baseline | undefined;
+  /** The link's usual round-trip time, if it is known from exact times. */
+  exactUsualUs: number | undefined;
   /** The faults that hold now, and those whose exact end is known. Any other fault ends now. */
   faults: LinkFault[];
   /** The interruptions that have ended since the last judgement. */
@@ -84,9 +87,13 @@ export function judgeLink(
     (next) =>
       counted.every(({ lastSinceMs }) => next.sinceMs > lastSinceMs) && isClear(next) && !isPartOfLoss(next, known),
   );
-  const recent = recentBaseline(probes);
+  const timed = withOneKindOfTime(probes);
+  const recent = recentBaseline(timed);
   const hasBecomeUsual = known.some(({ untilMs, becameUsual }) => becameUsual === true && untilMs === nowMs);
-  const isFastest = hasBecomeUsual || (recent?.usualUs ?? Infinity) < (before?.fastest?.usualUs ?? Infinity);
+  // Against an exact baseline, the hosts' wait for a CPU would look like a delay of the link.
+  const hasBecomeInexact = before?.fastest?.isExact === true && recent !== undefined && recent.isExact !== true;
+  const isFastest =
+    hasBecomeUsual || hasBecomeInexact || (recent?.usualUs ?? Infinity) < (before?.fastest?.usualUs ?? Infinity);
   const memory = {
     watchedSinceMs: Math.min(
       before?.watchedSinceMs ?? nowMs,
@@ -105,10 +112,11 @@ export function judgeLink(
   const faults = [
     ...judgeOutage(link, active),
     ...judgeLoss(link, known),
-    ...(baseline === undefined ? [] : judgeDelay(probesAfter(known.filter(isDelay), probes), baseline, delay, nowMs)),
+    ...(baseline === undefined ? [] : judgeDelay(probesAfter(known.filter(isDelay), timed), baseline, delay, nowMs)),
     ...faultsOfSeries(memory.series, nowMs),
   ];
-  return { memory, baseline, faults, interruptions };
+  const exactUsualUs = [link, memory.fastest].find((usual) => usual?.isExact)?.usualUs;
+  return { memory, baseline, exactUsualUs, faults, interruptions };
 }
 
 export function isActive({ untilMs }: LinkFault): boolean {

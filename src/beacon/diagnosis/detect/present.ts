@@ -5,7 +5,7 @@
  * Round-trip time and jitter use the replies of the last 24 s, without those from before a level shift. Loss uses all
  * probes since the last change, including those of scans, because measuring a small loss takes thousands of probes.
  */
-import { type CountedProbe, hasRtt, isLost, MIN_PROBES, recentProbeCount } from "./probes.js";
+import { type CountedProbe, hasRtt, isLost, MIN_PROBES, recentProbeCount, withOneKindOfTime } from "./probes.js";
 import { lossWindowOf, type ScanResult } from "./loss.js";
 import { lossRatioOf } from "./loss-window.js";
 import { isLossy, isSlow } from "../link-issue.js";
@@ -37,7 +37,7 @@ export function currentValuesOf(
   const isOutage = findActiveFault(faults, "no-answer") !== undefined;
   const paths = findActiveFault(faults, ...PATH_LOSS_FAULTS);
   if (isOutage && paths === undefined) return { lossRatio: 1 };
-  const times = currentRttAndJitter(probes, faults);
+  const times = currentRttAndJitter(withOneKindOfTime(probes), faults);
   // With a faulty ECMP path the loss comes from the scan, because the regular probes are one flow and see only one
   // path.
   if (paths !== undefined) return { lossRatio: (paths.shareRatio ?? 1) * (paths.lossRatio ?? 1), ...times };
@@ -77,7 +77,7 @@ function findActiveFault(faults: readonly LinkFault[], ...codes: FaultCode[]): L
 function currentRttAndJitter(
   probes: readonly CountedProbe[],
   faults: readonly LinkFault[],
-): Pick<CurrentLinkValues, "rtt" | "jitterUs"> {
+): Pick<CurrentLinkValues, "rtt" | "jitterUs" | "isExact"> {
   const count = recentProbeCount(probes);
   const newest = probes.slice(-count).filter(hasRtt);
   const replies = newest.length >= MIN_PROBES ? newest : probes.filter(hasRtt).slice(-MIN_PROBES);
@@ -94,6 +94,7 @@ function currentRttAndJitter(
   return omitUndefined({
     rtt: { p50Us: percentile(sorted, 0.5), p95Us: percentile(sorted, 0.95) },
     jitterUs: stepsUs.length === 0 ? undefined : stepsUs.reduce((sum, us) => sum + us) / stepsUs.length,
+    isExact: replies[0]?.isExact,
   });
 }
 

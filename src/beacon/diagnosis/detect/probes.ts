@@ -23,6 +23,19 @@ export function hasRtt(probe: CountedProbe): probe is ReceivedProbe {
   return probe.outcome === "received";
 }
 
+/** Returns whether most of the newest round-trip times are exact. A single one of the other kind changes nothing. */
+export function areTimesExact(probes: readonly CountedProbe[]): boolean {
+  const newest = recentReplies(probes);
+  return newest.filter(({ isExact }) => isExact).length * 2 > newest.length;
+}
+
+/** Leaves out the times that are not of the link's present kind, because exact and inexact ones are not comparable. */
+export function withOneKindOfTime(probes: readonly CountedProbe[]): readonly CountedProbe[] {
+  const isExact = areTimesExact(probes) || undefined;
+  const isComparable = (probe: CountedProbe): boolean => !hasRtt(probe) || probe.isExact === isExact;
+  return probes.every(isComparable) ? probes : probes.filter(isComparable);
+}
+
 /** Returns the number of probes in the recent window, but at least MIN_PROBES. */
 export function recentProbeCount(probes: readonly CountedProbe[]): number {
   const fromMs = (probes.at(-1)?.sentAtMs ?? 0) - RECENT_WINDOW_MS;

@@ -12,14 +12,15 @@ const MIN_EXPLAINED_RATIO = 0.5;
 
 /**
  * Returns whether the node's signed stalls are recent, frequent and long enough to cause the delay. A delay without a
- * `shareRatio` affects most replies. Returns false for a release that signs only the time of its stalls.
+ * `shareRatio` affects most replies. Returns false for a release that signs only the time of its stalls, and for a
+ * node that measures its host's delay, because its round trips exclude that.
  */
 export function stallsExplainDelay(
   delay: Partial<Pick<LinkFault, "sinceMs" | "rttUs" | "usualUs" | "shareRatio">>,
-  state: Pick<NodeState, "issuedAtMs" | "stalledAtMs" | "stalls"> | undefined,
+  state: Pick<NodeState, "issuedAtMs" | "stalledAtMs" | "stalls" | "hostDelay"> | undefined,
 ): boolean {
   const { sinceMs = 0, rttUs, usualUs = 0, shareRatio = 1 } = delay;
-  if (state?.stalls === undefined || rttUs === undefined) return false;
+  if (state?.stalls === undefined || state.hostDelay !== undefined || rttUs === undefined) return false;
   const { issuedAtMs, stalledAtMs = 0, stalls } = state;
   // The stalls can have gone on for one interval after the signed time. They must reach the delay's start, and may have
   // ended at most one more interval before the record, because the delay outlasts them in the detector's window.

@@ -75,8 +75,8 @@ function isJustAfterOutage(nodes: readonly NodeView[], nowMs: number): boolean {
 }
 
 /**
- * Returns a finding for each node that is too busy to confirm what one of its links shows, unless another finding says
- * that it stalls. A busy node whose links look good is no concern of the network.
+ * Returns a finding for each node that is starved, or too busy to confirm what one of its links shows, unless another
+ * finding says that it stalls.
  */
 export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present" | "findings">): Finding[] {
   const stalled = new Set(
@@ -87,8 +87,18 @@ export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present"
       ),
   );
   return [...present.values()]
-    .filter(({ name, state }) => state?.record.isTooBusy && state.record.links?.some(isUnjudged) && !stalled.has(name))
-    .map((view) => degradedNode("too-busy", view));
+    .filter(({ name, state }) => state?.record.isTooBusy && !stalled.has(name))
+    .flatMap(
+      (view) =>
+        starvedFinding(view) ?? (view.state?.record.links?.some(isUnjudged) ? degradedNode("too-busy", view) : []),
+    );
+}
+
+/** Returns a finding if the node signs that packets wait too long for its sidecar. */
+export function starvedFinding(view: NodeView): Finding | undefined {
+  const { starvedSinceMs: sinceMs, hostDelay } = view.state?.record ?? {};
+  if (sinceMs === undefined || hostDelay === undefined) return undefined;
+  return { sinceMs, hint: { type: "starved", p95Us: hostDelay.p95Us }, ...degradedNode("too-busy", view) };
 }
 
 /** A sidecar discards the round trips that it timed during a stall, so a link can have replies and no round trip. */

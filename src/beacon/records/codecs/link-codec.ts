@@ -192,6 +192,9 @@ const scanCoverageFields = {
 /** What the last scan (a test of many source ports and packet sizes) found to work on a link. */
 export interface ScanCoverage extends RecordOf<typeof scanCoverageFields> {}
 
+/** True if the times come from the kernels' timestamps. Otherwise they can include the hosts' wait for a CPU. */
+const isExactField = { ...trueOrAbsent, wire: "exact" };
+
 const currentValuesFields = {
   lossRatio: ratio("loss_ppm"),
   /** The round-trip time is absent if no probe got a reply. */
@@ -199,6 +202,9 @@ const currentValuesFields = {
   jitterUs: optional(microsecondsField),
   /** While the link has a packet loss fault, this counts the probes that were lost on the way to the peer and back. */
   direction: allOrNone({ forwardLost: uint32Field, backwardLost: uint32Field }),
+  isExact: isExactField,
+  /** The link's usual median round-trip time. It is present only if both it and the current times are exact. */
+  usualUs: optional(microsecondsField),
 };
 /** One of a link's two nodes reports this current loss, round-trip time and jitter (diagnosis/detect/present.ts). */
 export interface CurrentLinkValues extends RecordOf<typeof currentValuesFields> {}
@@ -232,6 +238,7 @@ const reportFields = {
   ),
   jitterUs: optional(microsecondsField),
   pdv: allOrNone({ p95Us: microsecondsField, p99Us: microsecondsField }, "pdv_"),
+  isExact: isExactField,
   outgoing: optional(probeExchangesField),
   incoming: optional(probeExchangesField),
   /**
@@ -259,7 +266,7 @@ export interface SignedLinkReport extends RecordOf<typeof reportFields> {}
 export const linkReportField = message(reportFields, ({ sent, received, startMs, endMs, rtt }) => {
   if (received > sent) throw new RecordError("received", `${received} of ${sent} sent`);
   if (endMs < startMs) throw new RecordError("end_ms", "before start_ms");
-  // The opposite case is valid: a reply has no round-trip time if the event loop stalled while it arrived.
+  // The opposite case is valid: a reply can lack a usable round-trip time.
   if (rtt !== undefined && received === 0)
     throw new RecordError("rtt_p50_us", "is set, although no reply was received");
 });

@@ -316,6 +316,10 @@ const nodeStateFields = {
   stalls: optional(message({ shareRatio: ratio("share_ppm"), delayUs: rounded(MAX_RTT_US) })),
   /** True if the sidecar stalls so much that it begins no fault from its regular probes. */
   isTooBusy: { ...trueOrAbsent, wire: "too_busy" },
+  /** How long the last minute's probes waited for the sidecar. Absent without the kernel's timestamps. */
+  hostDelay: optional(message({ p50Us: rounded(MAX_RTT_US), p95Us: rounded(MAX_RTT_US) })),
+  /** Since this time, `hostDelay` shows that the sidecar is short of CPU time. Such a node also signs `isTooBusy`. */
+  starvedSinceMs: optional(time),
   /** Releases up to 0.14 sign this beside `scanMtu`. */
   pacesScans: trueOrAbsent,
   /** The report is present only while one of the node's links has a fault. */

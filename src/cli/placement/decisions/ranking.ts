@@ -73,7 +73,8 @@ export function routeDocument(service: string, { instances, decision }: Route) {
     policies: appliedPoliciesJson(decision),
     instances: instances.map((instance) => ({
       ...pick(instance, "node", "id", "address", "port", "status", "scorePpm"),
-      asGoodAsFirst: areEquallyGood(decision, instance.node, instances[0]?.node ?? instance.node),
+      asGoodAsFirst:
+        !instance.isStarved && areEquallyGood(decision, instance.node, instances[0]?.node ?? instance.node),
     })),
     /** Lists the nodes that the policy excluded, with the rules that each one failed. */
     turnedAway: excludedNodes(decision).map(({ node, failures }) => ({
@@ -81,7 +82,7 @@ export function routeDocument(service: string, { instances, decision }: Route) {
       failures: failures.map(({ policy, result }) => ({ policy, rule: result.rule.name, said: failureText(result) })),
     })),
     /** Lists the nodes that have an instance but were skipped because of a network fault, with the reason. */
-    leftOut: decision.request.leftOut ?? [],
+    leftOut: (decision.request.leftOut ?? []).filter(({ node }) => !instances.some((one) => one.node === node)),
   };
 }
 

@@ -64,6 +64,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   "all-overdue": object({}),
   "no-peers": object({}),
   "never-worked": object({}),
+  starved: object({ p95Us: figureOrZero }),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),
   server: object({ name: optional(text), address: text, port: count, failure, advertiser: optional(text) }),

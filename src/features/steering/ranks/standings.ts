@@ -23,7 +23,8 @@ import { fillInReputations } from "./missing-reputations.js";
 import type { RankedClient } from "./rank.js";
 import { clientsInFarSites } from "../sites/far-sites.js";
 import { findLossyBoundaries, nodesBehindLoss } from "../sites/lossy-zones.js";
-import { findSites, type Sites, type TimedLink } from "../sites/site-latencies.js";
+import type { TimedLink } from "../sites/mixed-clocks.js";
+import { findSites, type Sites } from "../sites/site-latencies.js";
 import { targetLatencyUs } from "../sites/target-latency.js";
 import { findTargetZone, locatedEnds, type TargetZone, zonePenaltyPpm } from "../sites/zone-rule.js";
 
@@ -94,12 +95,15 @@ function hasLostZone({ nodes, clients = [] }: SitesInput): boolean {
 }
 
 /** Like its other values, a link's minimum is the worse of its two ends'. */
-function timedLink({ a, b, rtt, fromA, fromB }: LinkView): TimedLink[] {
+function timedLink({ a, b, rtt, jitterUs, isExact, fiveMinutes, fromA, fromB }: LinkView): TimedLink[] {
   if (rtt === undefined) return [];
   const minimums = [fromA?.report, fromB?.report].flatMap((report) =>
     report?.rtt !== undefined && report.received >= MIN_SAMPLES ? report.rtt.minUs : [],
   );
-  return [{ a: a.name, b: b.name, rttUs: rtt.p50Us, minUs: minimums.length > 0 ? Math.max(...minimums) : undefined }];
+  const minUs = minimums.length > 0 ? Math.max(...minimums) : undefined;
+  return [
+    { a: a.name, b: b.name, rttUs: rtt.p50Us, minUs, jitterUs, isExact: (isExact && fiveMinutes?.isExact) === true },
+  ];
 }
 
 /**
@@ -126,6 +130,7 @@ export async function decideForRanks(
       return buildCandidates(nodes, needed, context).map((candidate) => ({
         ...candidate,
         latencyUs: sites.medianUs(candidate.node) ?? candidate.latencyUs,
+        jitterUs: sites.jitterUs(candidate.node) ?? candidate.jitterUs,
         links: candidate.links.map((link, i) => steadyLink(candidate.node, link, ends[i] as TargetEnds)),
         copies: candidate.copies.map(() => 0),
       }));

@@ -7,6 +7,7 @@ import { groupByKey } from "../../../base/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { guessZones } from "./guessed-zones.js";
 import type { LossyBoundary } from "./lossy-zones.js";
+import { type TimedLink, withEstimatedExactTimes } from "./mixed-clocks.js";
 import type { Nearest } from "./nearest.js";
 
 /** A link that is faster than this joins its ends into one group. */
@@ -24,14 +25,6 @@ const EQUAL_SIZE_SHARE = 0.75;
 const DEADBAND_SHARE = 0.1;
 /** The hysteresis for "farther": a zone becomes so at `enter` more minimum round trip, and stays so down to `leave`. */
 const FARTHER_BY_US = { enter: 150, leave: 75 };
-
-export interface TimedLink {
-  a: string;
-  b: string;
-  rttUs: number;
-  /** The minimum round trip, which busy CPUs hardly disturb. It is undefined while the link has few samples. */
-  minUs: number | undefined;
-}
 
 interface Site {
   zone: string | undefined;
@@ -56,6 +49,8 @@ export interface Sites {
   betweenUs(a: string, b: string): number | undefined;
   /** Returns the median latency from the node's site to the cluster's nodes. */
   medianUs(node: string): number | undefined;
+  /** Returns a jitter that is comparable with the other nodes', or undefined if the measured ones are so already. */
+  jitterUs(node: string): number | undefined;
   /** Returns false in doubt. A Nomad datacenter can be a role, such as `web`, so it must also be measurably farther. */
   isInOtherZone(node: string, target: string): boolean;
   /** The guessed zones of the nodes that have none. */
@@ -82,7 +77,10 @@ export interface SiteInputs {
 
 /** `before` is the result of the previous call. */
 export function findSites(inputs: SiteInputs, before?: Sites): Sites {
-  const { links, zones, labelled, hasLostZone = false, lossyBoundaries = [], atMs } = inputs;
+  const { zones, labelled, hasLostZone = false, lossyBoundaries = [], atMs } = inputs;
+  const estimated = withEstimatedExactTimes(inputs.links, zones);
+  const links = estimated ?? inputs.links;
+  const jittersUs = pairsOf(estimated ?? [], "jitterUs");
   const probed = pairsOf(links, "rttUs");
   const minUs = pairsOf(links, "minUs");
   const guesses = guessZones(minUs, zones, before?.guesses, atMs);
@@ -121,6 +119,7 @@ export function findSites(inputs: SiteInputs, before?: Sites): Sites {
       return usualUs !== undefined && ownUs > 2 * usualUs + OUTLIER_MARGIN_US ? ownUs : usualUs;
     },
     medianUs: (node) => byNode.get(node)?.medianUs,
+    jitterUs: (node) => median([...(jittersUs.get(node)?.values() ?? [])]),
     isInOtherZone: (node, target) => {
       const [own, home] = [byNode.get(node), byNode.get(target)];
       if (own?.zone === undefined || home?.zone === undefined || own.zone === home.zone) return false;
@@ -133,7 +132,7 @@ export function findSites(inputs: SiteInputs, before?: Sites): Sites {
   };
 }
 
-function pairsOf(links: readonly TimedLink[], field: "rttUs" | "minUs"): ProbedPairs {
+function pairsOf(links: readonly TimedLink[], field: "rttUs" | "minUs" | "jitterUs"): ProbedPairs {
   const pairs = new Map<string, Map<string, number>>();
   for (const { a, b, [field]: us } of links) {
     if (us === undefined) continue;

@@ -34,6 +34,11 @@ export function createProbeMetrics(registry: Registry) {
       "hypercore_ibrl_probe_rtt_seconds",
       "Round-trip times of this node's probes, excluding the time that the peer took to reply.",
     ),
+    hostDelay: histogram(
+      "hypercore_ibrl_host_delay_seconds",
+      "Time that the peers' probes waited for this sidecar after the kernel had received them. It is not part of " +
+        "the latency. Without kernel timestamps, nothing is counted.",
+    ),
     coordinateError: histogram(
       "hypercore_ibrl_coordinate_error_seconds",
       "Difference between a link's measured round-trip time and the estimate from Consul's network coordinates.",

@@ -2,6 +2,8 @@
  * Keeps one day of round-trip times and loss for each link, in steps of five minutes. Every sidecar keeps its own
  * links. A sidecar that places jobs keeps those of the whole cluster, because it reads them anyway. One step of a link
  * takes 4 bytes: each value is one byte on a logarithmic scale, so times are accurate to 6 %.
+ *
+ * A link's exact and inexact times are two series, because one is no baseline for the other. A step is in only one.
  */
 import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
@@ -25,6 +27,7 @@ export interface LinkStepStats {
   /** The median round-trip time. It is absent if no probe got a reply. */
   p50Us?: number;
   p95Us?: number;
+  isExact?: true;
   /** The loss (0..1) from the link's first node to its second. `fromLossRatio` is the loss on the way back. */
   toLossRatio: number;
   fromLossRatio: number;
@@ -36,7 +39,10 @@ export interface SavedHistory {
    * modulo STEPS_PER_DAY.
    */
   steps: readonly number[];
-  /** Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. */
+  /**
+   * Each link's encoded values. The key is the two node names in alphabetical order, separated by a space. It ends in
+   * " =" for the series of exact times.
+   */
   links: ReadonlyMap<string, Uint8Array>;
 }
 
@@ -65,15 +71,17 @@ export class LinkHistory {
     const place = this.#beginStep(stepNumberOf(atMs));
     for (const [a, b, moment] of moments) {
       const isBack = a > b;
-      const key = linkKey(a, b);
+      const isExact = moment.isExact === true;
+      const key = linkKey(a, b, isExact);
       const values = this.#links.get(key) ?? new Uint8Array(STEPS_PER_DAY * BYTES_PER_STEP);
       const [to, from] = isBack
         ? [moment.fromLossRatio, moment.toLossRatio]
         : [moment.toLossRatio, moment.fromLossRatio];
       values.set(
-        [encodeTime(moment.p50Us), encodeTime(moment.p95Us), encodeLoss(to), encodeLoss(from)],
+        [encodeTime(moment.p50Us, isExact), encodeTime(moment.p95Us, isExact), encodeLoss(to), encodeLoss(from)],
         place * BYTES_PER_STEP,
       );
+      this.#links.get(linkKey(a, b, !isExact))?.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
       this.#links.delete(key);
       this.#links.set(key, values);
     }
@@ -89,22 +97,28 @@ export class LinkHistory {
    * measurement is undefined.
    */
   daySeries(a: string, b: string, atMs: number): (LinkStepStats | undefined)[] {
-    const values = this.#links.get(linkKey(a, b)) ?? new Uint8Array();
+    const [exact, inexact] = [true, false].map((isExact) => this.#links.get(linkKey(a, b, isExact)));
     return Array.from({ length: STEPS_PER_DAY }, (_, i) => {
       const step = stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i;
       const place = step % STEPS_PER_DAY;
-      return this.#timeStepByRingIndex[place] === step
-        ? decodeStepStats(values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP), a > b)
-        : undefined;
+      if (this.#timeStepByRingIndex[place] !== step) return undefined;
+      const bytesOf = (values: Uint8Array = new Uint8Array()) =>
+        values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
+      return decodeStepStats(bytesOf(exact), a > b, true) ?? decodeStepStats(bytesOf(inexact), a > b, false);
     });
   }
 
   /**
    * Returns the link's baseline, or undefined with fewer than three values. It is the median of the day, or that of the
    * older values if it is lower. A young link would otherwise follow a delay that grows slowly.
+   * Exact times can use an inexact baseline until they have their own, because it is only ever too high.
    */
-  baseline(a: string, b: string): StoredBaseline | undefined {
-    const values = this.#links.get(linkKey(a, b));
+  baseline(a: string, b: string, isExact = false): StoredBaseline | undefined {
+    return (isExact ? this.#baselineOfSeries(a, b, true) : undefined) ?? this.#baselineOfSeries(a, b, false);
+  }
+
+  #baselineOfSeries(a: string, b: string, isExact: boolean): StoredBaseline | undefined {
+    const values = this.#links.get(linkKey(a, b, isExact));
     if (values === undefined) return undefined;
     const steps: { step: number; p50: number; p95: number }[] = [];
     for (let step = this.#lastWrittenStep - STEPS_PER_DAY + 1; step <= this.#lastWrittenStep; step += 1) {
@@ -121,12 +135,13 @@ export class LinkHistory {
     const medianOf = (some: typeof steps, value: "p50" | "p95"): number =>
       Uint8Array.from(some, (step) => step[value]).sort()[Math.floor(some.length / 2)] ?? 0;
     const usual = (value: "p50" | "p95"): number =>
-      decodeTime(Math.min(medianOf(steps, value), medianOf(older, value))) ?? 0;
+      decodeTime(Math.min(medianOf(steps, value), medianOf(older, value)), isExact) ?? 0;
     const usualUs = usual("p50");
     return {
       usualUs,
       spreadUs: Math.max(0, usual("p95") - usualUs),
       measuredSinceMs: (first.step + 1) * HISTORY_STEP_MS,
+      ...(isExact && { isExact }),
     };
   }
 
@@ -194,20 +209,22 @@ export function recordHistory(
 }
 
 export function stepStatsOf({ fiveMinutes = {} }: LinkView): LinkStepStats {
-  const { rtt, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
+  const { rtt, isExact, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
   return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
+    isExact,
     toLossRatio: aToBLossRatio ?? evenShareOf(lossRatio),
     fromLossRatio: bToALossRatio ?? evenShareOf(lossRatio),
   });
 }
 
-function stepStatsOfReport({ rtt, sent, received, direction }: SignedLinkReport): LinkStepStats {
+function stepStatsOfReport({ rtt, isExact, sent, received, direction }: SignedLinkReport): LinkStepStats {
   const even = evenShareOf((sent - received) / sent);
   return omitUndefined({
     p50Us: rtt?.p50Us,
     p95Us: rtt?.p95Us,
+    isExact,
     toLossRatio: direction === undefined ? even : direction.forwardLost / sent,
     fromLossRatio: direction === undefined ? even : direction.backwardLost / Math.max(1, sent - direction.forwardLost),
   });
@@ -222,18 +239,21 @@ function stepNumberOf(atMs: number): number {
   return Math.floor(atMs / HISTORY_STEP_MS);
 }
 
-function linkKey(a: string, b: string): string {
-  return a < b ? `${a} ${b}` : `${b} ${a}`;
+function linkKey(a: string, b: string, isExact: boolean): string {
+  return `${a < b ? `${a} ${b}` : `${b} ${a}`}${isExact ? " =" : ""}`;
 }
 
-/** A byte encodes 10 µs to 20 s on a logarithmic scale. The value 0 means not measured, and 255 means no reply. */
-const MIN_ENCODED_TIME_US = 10;
+/**
+ * A byte encodes 10 µs to 25 s on a logarithmic scale, or an exact time of 1 µs to 2.5 s, which is beyond a probe's
+ * timeout. The value 0 means not measured, and 255 means no reply.
+ */
+const minEncodedTimeUs = (isExact: boolean): number => (isExact ? 1 : 10);
 const TIME_ENCODING_BASE = 1.06;
 const NO_REPLY_BYTE = 255;
 
-function encodeTime(us: number | undefined): number {
+function encodeTime(us: number | undefined, isExact: boolean): number {
   if (us === undefined) return NO_REPLY_BYTE;
-  return scaleByte(Math.log(us / MIN_ENCODED_TIME_US) / Math.log(TIME_ENCODING_BASE), NO_REPLY_BYTE - 1);
+  return scaleByte(Math.log(us / minEncodedTimeUs(isExact)) / Math.log(TIME_ENCODING_BASE), NO_REPLY_BYTE - 1);
 }
 
 /** Both scales begin at the byte 1. */
@@ -241,8 +261,10 @@ function scaleByte(steps: number, maxByte: number): number {
   return Math.min(maxByte, Math.max(1, 1 + Math.round(steps)));
 }
 
-function decodeTime(byte: number): number | undefined {
-  return byte === 0 || byte === NO_REPLY_BYTE ? undefined : MIN_ENCODED_TIME_US * TIME_ENCODING_BASE ** (byte - 1);
+function decodeTime(byte: number, isExact: boolean): number | undefined {
+  return byte === 0 || byte === NO_REPLY_BYTE
+    ? undefined
+    : minEncodedTimeUs(isExact) * TIME_ENCODING_BASE ** (byte - 1);
 }
 
 /** A byte encodes a loss of 0.01 % to 100 % on a logarithmic scale. The value 0 means no loss. */
@@ -259,11 +281,15 @@ function decodeLoss(byte: number): number {
   return byte === 0 ? 0 : MIN_ENCODED_LOSS_RATIO ** (1 - (byte - 1) / (MAX_LOSS_BYTE - 1));
 }
 
-function decodeStepStats([p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array, isBack: boolean): LinkStepStats | undefined {
+function decodeStepStats(
+  [p50 = 0, p95 = 0, to = 0, from = 0]: Uint8Array,
+  isBack: boolean,
+  isExact: boolean,
+): LinkStepStats | undefined {
   if (p50 === 0) return undefined;
   return omitUndefined({
-    p50Us: decodeTime(p50),
-    p95Us: decodeTime(p95),
+    p50Us: decodeTime(p50, isExact),
+    p95Us: decodeTime(p95, isExact),
     toLossRatio: decodeLoss(isBack ? from : to),
     fromLossRatio: decodeLoss(isBack ? to : from),
   });

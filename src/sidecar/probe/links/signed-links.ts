@@ -4,9 +4,10 @@ import { FaultLog } from "../../../beacon/diagnosis/detect/fault-log.js";
 import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
 import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../beacon/quality/node-summary.js";
 import { currentValuesOf } from "../../../beacon/diagnosis/detect/present.js";
-import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
+import { areTimesExact, type CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
 import {
+  type CurrentLinkValues,
   type LinkFault,
   MAX_LINKS,
   type Observation,
@@ -21,7 +22,8 @@ import type { Cadence } from "../../self/cadence.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import type { KnownPeers, ProbePeer } from "../peers/known-peers.js";
 import type { Prober } from "../thread/prober.js";
-import type { OutgoingLink } from "../thread/probe-report.js";
+import type { OutgoingLink, ProbeReport } from "../thread/probe-report.js";
+import { HostDelay, type HostDelayFields } from "./host-delay.js";
 import { Observations } from "./observations.js";
 import type { PeerReach } from "../thread/reach-history.js";
 import { type StallFields, StallMonitor } from "./stall-monitor.js";
@@ -39,8 +41,8 @@ export interface SignedLinksDeps {
   intervalMs: number;
   /** How many peers this node probes continuously (--probe-peers). */
   peers: number;
-  /** Returns the baseline of the link to the named node, or undefined if there is too little history. */
-  baselineOf: (peer: string) => StoredBaseline | undefined;
+  /** Returns the named node's baseline for times of this kind, or undefined if the link has too little history. */
+  baselineOf: (peer: string, isExact: boolean) => StoredBaseline | undefined;
   /**
    * The observations and faults read from disk at startup, and the function that saves them, which throws StateError.
    */
@@ -67,11 +69,14 @@ const FIND_PEERS_MS = 30_000;
 const ACCEPT_KEY_MS = 300_000;
 
 export class SignedLinks {
-  /** Detects long stalls of this process, during which the node publishes no latency, jitter or partial loss. */
+  /** Detects long stalls of this process, which spoil its measurements unless the kernel stamps the packets. */
   readonly stallMonitor = new StallMonitor();
   /** The reputation scores of peers that are probed only in rotation, or whose link is still new. */
   readonly observed: Observations;
   readonly #faults: FaultLog;
+  readonly #hostDelay: HostDelay;
+  /** The host's delay includes this report of the prober. */
+  #countedReport: ProbeReport | undefined;
   /**
    * Identifies the newest probe and report at the last evaluation, so that an evaluation without new data is skipped.
    */
@@ -94,6 +99,7 @@ export class SignedLinks {
     const byPeer = new Map<string, LinkFault[]>();
     for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
     this.#faults = new FaultLog(byPeer, links);
+    this.#hostDelay = new HostDelay(deps.intervalMs);
     this.#startedMonoMs = deps.clock.monoMs();
     this.observed = new Observations(
       observations.map(({ atMs, ...observation }) => ({ ...observation, slot: this.#rotationSlotNumber(atMs) })),
@@ -124,8 +130,8 @@ export class SignedLinks {
   }
 
   /**
-   * Returns this node's latency, jitter and loss over all its links, or only the peer counts after a long stall of this
-   * process. Returns undefined while nothing is probed. Only then may the caller use an estimate from Consul's
+   * Returns this node's latency, jitter and loss over all its links, or only the peer counts if a long stall has spoilt
+   * them. Returns undefined while nothing is probed. Only then may the caller use an estimate from Consul's
    * coordinates.
    */
   summary(): NodeSummary | undefined {
@@ -139,8 +145,9 @@ export class SignedLinks {
     const summary = summarizeNode((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
+    const isSpoilt = this.#hostDelay.fields.hostDelay === undefined && this.stallMonitor.hasLongStall(monoMs);
     // A stall delays replies, but does not explain why no peer replies at all. A node that is cut off still signs its loss.
-    if (this.stallMonitor.hasLongStall(monoMs)) return peersAnswering === 0 ? summary : { peersProbed, peersAnswering };
+    if (isSpoilt) return peersAnswering === 0 ? summary : { peersProbed, peersAnswering };
     if (summary.lossRatio !== undefined) this.#lastMeasuredSummary = { summary, monoMs };
     // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
     if (this.#lastMeasuredSummary === undefined || monoMs - this.#lastMeasuredSummary.monoMs > SUMMARY_HOLD_MS)
@@ -158,9 +165,11 @@ export class SignedLinks {
     return this.linked().map(({ peer }) => this.deps.prober.reach.probes(peer.key));
   }
 
-  /** Returns what this node signs about the stalls of its own process. */
-  stallFields(): StallFields {
-    return this.stallMonitor.fieldsToSign(this.deps.clock.monoMs(), this.deps.clock.nowMs());
+  /** Returns what this node signs about the stalls and the delay of its own process. */
+  stallFields(): StallFields & HostDelayFields {
+    const { fields } = this.#hostDelay;
+    const stalls = this.stallMonitor.fieldsToSign(this.deps.clock.monoMs(), this.deps.clock.nowMs());
+    return { ...stalls, ...fields, ...(fields.starvedSinceMs !== undefined && { isTooBusy: true }) };
   }
 
   /** Returns the scores to sign for peers with which this node has no link, or only a new one. */
@@ -189,11 +198,7 @@ export class SignedLinks {
         watchedSinceMs: this.#faults.watchedSinceMs(name),
         isReceiving: report.receiving?.includes(key) || undefined,
         scanned: measured.scan?.coverage,
-        present: currentValuesOf(
-          this.deps.prober.reach.probes(key),
-          this.#faults.faultsForLinkReport(name),
-          measured.scan,
-        ),
+        present: this.#currentValues(name, measured),
       }),
     );
     // If this node only answers a peer, it reports the probes that it saw, which confirms the peer's own report.
@@ -213,6 +218,11 @@ export class SignedLinks {
     return reports.slice(0, MAX_LINKS);
   }
 
+  #currentValues(peer: string, { id, scan }: OutgoingLink): CurrentLinkValues | undefined {
+    const values = currentValuesOf(this.deps.prober.reach.probes(id), this.#faults.faultsForLinkReport(peer), scan);
+    return values?.isExact ? omitUndefined({ ...values, usualUs: this.#faults.exactUsualUs(peer) }) : values;
+  }
+
   /** Returns the last day's faults of all links. */
   faults(): PeerFault[] {
     return this.#faults.all(this.#evaluatedPeers(), this.deps.clock.nowMs());
@@ -225,8 +235,8 @@ export class SignedLinks {
   }
 
   /**
-   * Updates the faults of all links if there are new probes. Links to dead peers are included, so that their faults are
-   * known when they return.
+   * Updates the host's delay and the faults of all links if there are new probes. Links to dead peers are included, so
+   * that their faults are known when they return.
    */
   updateFaults(): void {
     const { clock, prober, baselineOf } = this.deps;
@@ -235,6 +245,9 @@ export class SignedLinks {
     const judged = `${newestMs} ${prober.report?.atMs}`;
     if (judged === this.#lastEvaluatedFingerprint) return;
     this.#lastEvaluatedFingerprint = judged;
+    if (prober.report !== this.#countedReport)
+      this.#hostDelay.add(prober.report?.hostDelaysUs ?? [], clock.monoMs(), clock.nowMs());
+    this.#countedReport = prober.report;
     const scans = new Map(prober.report?.outgoing.map(({ id, scan }) => [id, scan]));
     const canJudge = !this.stallMonitor.hasLongStall(clock.monoMs());
     if (this.deps.isKeyRefused?.()) this.#keyRefusedAtMs = clock.monoMs();
@@ -242,7 +255,9 @@ export class SignedLinks {
       const peer = this.known.get(key)?.name;
       if (peer === undefined || this.#isSilenceExpected(key) || this.#replacedKeys.includes(key)) return [];
       const probes = prober.reach.probes(key);
-      return [{ peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer) }];
+      return [
+        { peer, probes, scan: scans.get(key), isDead: dead.has(key), ...baselineOf(peer, areTimesExact(probes)) },
+      ];
     });
     this.#faults.updateFaults(links, clock.nowMs(), canJudge);
     const faults = this.faults();
@@ -349,7 +364,8 @@ export class SignedLinks {
 }
 
 function linkReportOf({ id, link, exchanges }: OutgoingLink, peer: string): SignedLinkReport {
-  const { startMs, endMs, sent, received, duplicates, reordered, bursts, direction, rtt, jitterUs, pdv } = link;
+  const { startMs, endMs, sent, received, duplicates, reordered, bursts, direction, rtt, jitterUs, pdv, isExact } =
+    link;
   return omitUndefined({
     peerKey: id,
     peer,
@@ -364,6 +380,7 @@ function linkReportOf({ id, link, exchanges }: OutgoingLink, peer: string): Sign
     rtt,
     jitterUs,
     pdv,
+    isExact,
     outgoing: exchanges,
   });
 }

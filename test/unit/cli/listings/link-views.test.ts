@@ -49,6 +49,19 @@ const DROP_ORDER = Object.entries(LINK_COLUMNS)
   .sort(([, a], [, b]) => (a.dropOrder ?? 0) - (b.dropOrder ?? 0))
   .map(([name]) => name);
 
+describe("a link with an end that lacks kernel timestamps", () => {
+  const { isExact: _, ...inexact } = linkReportAbout(1);
+  const nodes = [linkedView(1, [linkReportAbout(2), linkReportAbout(3)]), linkedView(2, [inexact]), linkedView(3, [])];
+  const mixed = measuredLinks(nodes, NOW_MS);
+
+  test("is marked on a terminal and in JSON, but not in a pipe", () => {
+    const table = linkTable(mixed, { columns: 120, color: false, verdict: { bad: [], degraded: [] } });
+    expect(table).toMatch(/node-2 +≤10\.00 ms.+\n.+node-3 +10\.00 ms.+\n≤ includes the wait for a CPU/);
+    expect(linkTable(mixed, pipe)).not.toContain("≤");
+    expect(linksDocument(mixed).links.map(({ latency }) => latency?.exact)).toEqual([false, true]);
+  });
+});
+
 describe("linkTable", () => {
   test("prints one line per pair and never shows an unmeasured value as 0", () => {
     expect(linkTable(links, pipe)).toBe(

@@ -221,3 +221,16 @@ describe("metricsListing with a jitter of 3 µs", () => {
     expect(metricsListing([view], { columns: 80 })).toContain("Jitter:          0.003 ms");
   });
 });
+
+describe("the host's delay", () => {
+  const view = linkedView(1, [], { hostDelay: { p50Us: 85, p95Us: 55_000 } });
+
+  test("is in the details on a terminal and in JSON, but not in a pipe", () => {
+    expect(metricsListing([view], { columns: 80 })).toContain("Host Delay:      0.085 ms, 95 % below 55.00 ms");
+    expect(metricsListing([view])).not.toContain("Host Delay");
+    expect(metricsDocument([view, fullView()]).nodes.map(({ hostDelay }) => hostDelay)).toEqual([
+      { ms: 0.085, p95Ms: 55 },
+      null,
+    ]);
+  });
+});

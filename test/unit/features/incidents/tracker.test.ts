@@ -55,6 +55,29 @@ describe("trackIncidents while node a does not publish", () => {
   });
 });
 
+describe("trackIncidents for a node that is short of CPU", () => {
+  const starved = (p95Us: number): Fault => ({
+    finding: {
+      kind: "too-busy",
+      level: "degraded",
+      scope: "host",
+      nodes: ["a"],
+      links: 0,
+      hint: { type: "starved", p95Us },
+    },
+  });
+
+  test("keeps the longest wait", () => {
+    const night = new Night().pass(300, starved(30_000)).pass(60, starved(70_000)).pass(60, starved(40_000));
+    expect(night.incidents.map(({ finding }) => finding.hint)).toEqual([{ type: "starved", p95Us: 70_000 }]);
+  });
+
+  test("does not blame the CPU for a slow network", () => {
+    const night = new Night().pass(300, fault(["a"], 0, { kind: "slow" })).pass(300, starved(30_000));
+    expect(night.texts).toContain("a is slow.");
+  });
+});
+
 describe("trackIncidents", () => {
   test("keeps the worst values and level, and takes the end from the signed history", () => {
     const night = new Night().pass(60, fault(["a"], 0, { level: "degraded", lossRatio: 0.01 }));

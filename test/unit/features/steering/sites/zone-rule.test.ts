@@ -52,11 +52,14 @@ describe("the zone rule", () => {
     expect(await ranks()).toBe("1133");
   });
 
-  test("lets a faulty node of the database's zone lose", async () => {
-    const { cluster, ranks } = await start(labelled("aaabb"));
-    cluster.change(2, { isLossy: true });
-    expect(await ranks()).toBe("11633");
-  });
+  test.each([{ isLossy: true }, { isStarved: true }])(
+    "lets a node of the database's zone lose if %p",
+    async (fault) => {
+      const { cluster, ranks } = await start(labelled("aaabb"));
+      cluster.change(2, fault);
+      expect(await ranks()).toBe("11633");
+    },
+  );
 
   test.each([true, false])("lets a much slower node lose (the database has a sidecar: %s)", async (runsDatabase) => {
     const { cluster, ranks } = await start(labelled("aabb"));

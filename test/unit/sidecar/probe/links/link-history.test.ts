@@ -20,6 +20,23 @@ const good: LinkStepStats = { p50Us: 400, p95Us: 900, toLossRatio: 0, fromLossRa
 const near = (value: number) => expect.closeTo(value, -Math.log10(value * 0.1)) as number;
 
 describe("LinkHistory", () => {
+  test("keeps exact times of a few microseconds through a restart, with a baseline of their own", () => {
+    const before = new LinkHistory();
+    const exact: LinkStepStats = { ...good, p50Us: 4, p95Us: 9, isExact: true };
+    const add = (step: number, stats: LinkStepStats) => before.add(AT_MS + step * HISTORY_STEP_MS, [["a", "b", stats]]);
+    for (const step of [0, 1, 2, 3]) add(step, good);
+    for (const step of [3, 4]) add(step, exact);
+    expect(before.baseline("a", "b", true)).toEqual(before.baseline("a", "b", false));
+    add(5, exact);
+    const directory = tempDir("ibrl-history-");
+    writeHistory(directory, before.all());
+    const history = new LinkHistory(readHistory(directory));
+    const series = history.daySeries("b", "a", AT_MS + 5 * HISTORY_STEP_MS).slice(-4);
+    expect(series.map((step) => step?.p50Us)).toEqual([near(400), near(4), near(4), near(4)]);
+    expect(history.baseline("a", "b", true)).toMatchObject({ usualUs: near(4), isExact: true });
+    expect(history.baseline("a", "b", false)?.usualUs).toEqual(near(400));
+  });
+
   test("stores latency and loss approximately, and returns them for both directions", () => {
     const history = new LinkHistory();
     history.add(AT_MS, [["node-1", "node-2", { p50Us: 12_000, p95Us: 45_000, toLossRatio: 0.12, fromLossRatio: 0 }]]);

@@ -72,6 +72,17 @@ describe("SignedLinks", () => {
     expect(links.summary()).toEqual(signed);
   });
 
+  test("signs its latency despite frequent stalls, if the kernel stamps its packets", () => {
+    const { links, clock } = bench({ ...reportOf([true, true]), hostDelaysUs: [60_000] });
+    for (let wakeUp = 0; wakeUp < 60; wakeUp += 1) {
+      clock.ms += links.stallMonitor.beginSleep(clock.monoMs()) + 60;
+      links.stallMonitor.endSleep(clock.monoMs());
+    }
+    links.updateFaults();
+    expect(links.stallFields()).toMatchObject({ isTooBusy: true, hostDelay: { p50Us: 60_000 } });
+    expect(links.summary()).toMatchObject({ latencyUs: 300, lossRatio: 0 });
+  });
+
   test("evaluates the links only once for the same probes", () => {
     const { links, world } = bench();
     links.updateFaults();
