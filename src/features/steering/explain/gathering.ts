@@ -1,7 +1,7 @@
 /** Says which allocations a spread keeps far from the target, and whether a group is gathered or uneven. It is pure. */
 import { LOSS_TEXT } from "../../../agents/nomad/steering/selection.js";
 import type { Decision } from "../../../policy/decide.js";
-import type { Unevenness } from "../planner/rebalance/unevenness.js";
+import { goalNamed } from "../planner/goals.js";
 import { surplusSide } from "../planner/jobs/rendered-blocks.js";
 import { isGood, RANK, type Side, sideAttribute } from "../ranks/rank.js";
 import { otherRegionWarning } from "../sites/other-regions.js";
@@ -59,7 +59,7 @@ export function rebalancingNote({ job, group }: GroupRanking, leadersReason: str
   const isNamedForFollowing = group.hasOptedIn === true && obstacle === group.reasonNotToFollow;
   const refusal = obstacle && `IBRL does not rebalance the group.${isNamedForFollowing ? "" : ` ${obstacle}`}`;
   if (uneven === undefined) return (mode && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
-  const what = unevenText(uneven, group.copies.length);
+  const what = goalNamed(uneven.goal)?.shortfall?.text(uneven, group.copies.length) ?? "The group is uneven.";
   if (mode !== undefined) return `${what} ${refusal ?? leadersReason ?? NOT_PLANNED.text}`;
   return `${what} ${reasonToStayUneven(group)?.text ?? selectionAdvice(`${job.namespace}/${job.jobId}`)}`;
 }
@@ -93,14 +93,6 @@ export function balanceNote({ balance, unmetSpread = "the zones", policies }: Ra
     "one-zone": `All allocations run in one zone, which is a single point of failure. If that is not intended, ${zoneSpread}.`,
   };
   return balance && notes[balance];
-}
-
-function unevenText({ attribute, from, to }: Unevenness, count: number): string {
-  const share = `${from.count} of the group's ${count} allocations`;
-  const [full, empty] = [from, to].map(({ clientId, value }) => value ?? `client ${clientId.slice(0, 8)}`);
-  return attribute === undefined
-    ? `${full} runs ${share}, while ${empty} is equally good and runs none.`
-    : `The group is not spread over ${attribute} as its job asks: ${full} has ${share}, and ${empty} has ${to.count || "none"}.`;
 }
 
 /** Includes a spread over the sides that differs from the rendered one. */

@@ -246,7 +246,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     isUneven: uneven !== undefined,
     reasonToStayUneven: (uneven && reasonToStayUneven(group)) ?? null,
     rebalancingNote: note,
-    crowdingNote: uneven !== undefined && uneven.attribute === undefined ? note : null,
+    crowdingNote: group.balance === "crowded" ? note : null,
     blocks,
     renderCommand: isOutdated ? renderCommand(ranking, { spread }, inputs) : null,
     uncheckedServices: group.uncheckedServices ?? [],

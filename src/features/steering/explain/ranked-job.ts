@@ -57,7 +57,7 @@ const rebalancingFields = {
   obstacle: optional(string),
   obstacleCode: optional(text),
   /** A move that would even the group out (planner/rebalance/unevenness.ts). */
-  uneven: optional(object({ attribute: optional(string), from: unevenEnd, to: unevenEnd })),
+  uneven: optional(object({ goal: optional(text), attribute: optional(string), from: unevenEnd, to: unevenEnd })),
 };
 
 export type RankedGroup = RecordOf<typeof groupFields>;

@@ -25,8 +25,24 @@ export interface Goal {
   noRoom: "no-room-on-better-nodes" | "no-room-on-far-nodes" | "no-room-to-rebalance";
   /** Says in the history why the allocation was moved, unless the history has that already. */
   why: (moved: RankedAllocation) => string | undefined;
-  /** Says what is wrong with a group whose zones can look even. */
-  note?: string;
+  /** How `cluster explain` shows a group that a rebalancing move would help: the word in its row, and a sentence. */
+  shortfall?: { balance: "uneven" | "crowded"; text: (move: Unevenness, count: number) => string };
+}
+
+/** A move that would rebalance a group. */
+export interface Unevenness {
+  goal?: string;
+  /** The attribute of the uneven spread. Without one, the ends are clients. */
+  attribute?: string;
+  from: End;
+  to: End;
+}
+
+/** `count` is of the allocations with the attribute's `value`, or else of those on the client. */
+interface End {
+  clientId: string;
+  value?: string;
+  count: number;
 }
 
 /** Goals with the same tries share a group's count of misses (attempts.ts). */
@@ -45,6 +61,8 @@ const INWARD: Tries = { limit: 3, alsoCounts: OFF_FAULTY };
 const OUTWARD: Tries = { limit: 3 };
 const EVENING_OUT: Tries = { limit: 3, hasRests: true };
 
+const placeOf = ({ clientId, value }: End) => value ?? `client ${clientId.slice(0, 8)}`;
+const shareOf = (end: End, count: number) => `${end.count} of the group's ${count} allocations`;
 const hadRank = ({ rank, policy }: RankedAllocation) => `Its node had rank ${rank} by policy ${policy}.`;
 
 /** No allocation runs on a poor or refused client, or on a bad one that IBRL has made ineligible. */
@@ -103,7 +121,11 @@ export const GOALS: readonly Goal[] = [
     tries: EVENING_OUT,
     noRoom: "no-room-to-rebalance",
     why: () => "Its group was not spread out as the job's spread blocks ask.",
-    note: "One of its spread blocks is not met.",
+    shortfall: {
+      balance: "uneven",
+      text: ({ attribute, from, to }, count) =>
+        `The group is not spread over ${attribute} as its job asks: ${placeOf(from)} has ${shareOf(from, count)}, and ${placeOf(to)} has ${to.count || "none"}.`,
+    },
   },
   {
     name: "crowding", // No client runs half of the group while an equally good one runs none.
@@ -114,6 +136,11 @@ export const GOALS: readonly Goal[] = [
     tries: EVENING_OUT,
     noRoom: "no-room-to-rebalance",
     why: () => "Its client ran at least half of the group, while an equally good one ran none.",
+    shortfall: {
+      balance: "crowded",
+      text: ({ from, to }, count) =>
+        `${placeOf(from)} runs ${shareOf(from, count)}, while ${placeOf(to)} is equally good and runs none.`,
+    },
   },
 ];
 

@@ -4,7 +4,7 @@ import type { MovableGroup, MovableJob } from "../../../../agents/nomad/steering
 import { omitUndefined } from "../../../../base/omit-undefined.js";
 import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import { NO_POLICY, policiesOf } from "../../planner/jobs/movable-groups.js";
-import type { Unevenness } from "../../planner/rebalance/unevenness.js";
+import type { Unevenness } from "../../planner/goals.js";
 import { isGood, isRankOrSide, RANK, type RankedClient, type Side } from "../../ranks/rank.js";
 import type { ClientRank } from "../ranked-job.js";
 import { type BalanceInputs, judgeBalance, type JudgedBalance, ownSpreadsIn } from "./balance.js";
@@ -106,7 +106,7 @@ function countByPlace(
   const shown = [judged?.attribute ?? [], attributes.filter((one) => !one.includes("unique.")), attributes]
     .flat()
     .find((one) => used.every(({ id }) => valuesOf(id)(one) !== undefined));
-  if (judged?.balance === "crowded" || shown === CLIENT_ID) return countBy(nameOf);
+  if ((judged?.uneven && judged.attribute === undefined) || shown === CLIENT_ID) return countBy(nameOf);
   if (shown !== undefined) return countBy((id) => valuesOf(id)(shown));
   const zones = countBy(zoneOf);
   return zones.length > 1 || judged === undefined ? zones : countBy(nameOf);
