@@ -4,7 +4,7 @@
  * come and go. With `--spread 1`, jobs have the blocks of `--spread`, and zones lose power. With `--full 1`, other work
  * fills the clients, and faults repeat or last. With `--return 1`, an empty zone returns beside busy clients. With
  * `--rebalance 1`, jobs have their own spreads, a zone returns, and the clients are drained in turn. With `--jobs N`, that many jobs follow a failover, and their starts begin to hang.
- * `--marks 1` adds marks and a changing selection to any of these.
+ * With `--faulty 1`, selected jobs run on a client that loses packets. `--marks 1` adds marks and a changing selection to any of these.
  */
 import { generateFull, generateReturn } from "../test/harness/controller-runs/full-clients.js";
 import { generateScenario, MINUTE_MS } from "../test/harness/controller-runs/generate.js";
@@ -13,7 +13,7 @@ import { withMarks } from "../test/harness/controller-runs/marked-runs.js";
 import { playScenario, type Run } from "../test/harness/controller-runs/play.js";
 import { PROPERTIES } from "../test/harness/controller-runs/properties/judge.js";
 import { generatePinned } from "../test/harness/controller-runs/pinned-groups.js";
-import { generateRebalanced } from "../test/harness/controller-runs/rebalanced-jobs.js";
+import { generateFaulty, generateRebalanced } from "../test/harness/controller-runs/rebalanced-jobs.js";
 import { generateTurnover } from "../test/harness/controller-runs/turnover.js";
 import { generateZones } from "../test/harness/controller-runs/zones.js";
 import { sum } from "../test/harness/generated-clusters/costs.js";
@@ -27,6 +27,7 @@ const FLAGS = {
   full: 0,
   return: 0,
   rebalance: 0,
+  faulty: 0,
   pinned: 0,
   jobs: 0,
   marks: 0,
@@ -37,12 +38,15 @@ const GENERATORS = {
   full: generateFull,
   return: generateReturn,
   rebalance: generateRebalanced,
+  faulty: generateFaulty,
   pinned: generatePinned,
 };
 
 await runBench(FLAGS, async ({ first, runs: count, marks, ...kinds }, signal) => {
   if (Object.values(kinds).filter(Boolean).length > 1)
-    throw new Error("Choose one of --turnover, --spread, --full, --return, --rebalance, --pinned and --jobs.");
+    throw new Error(
+      "Choose one of --turnover, --spread, --full, --return, --rebalance, --faulty, --pinned and --jobs.",
+    );
   const { jobs } = kinds;
   const kind = (Object.keys(GENERATORS) as (keyof typeof GENERATORS)[]).find((name) => kinds[name]);
   const generate = kind === undefined ? generateScenario : GENERATORS[kind];
@@ -86,7 +90,7 @@ await runBench(FLAGS, async ({ first, runs: count, marks, ...kinds }, signal) =>
       },
       { figure: "runs that recover", value: minutes.length },
       ...(kind === undefined || kind === "turnover" ? [] : [...stopRows(runs), ...groupRows(runs)]),
-      ...(kind === "rebalance"
+      ...(kind === "rebalance" || kind === "faulty"
         ? [
             shareRow(
               "groups without a policy that end even",

@@ -212,9 +212,10 @@ export const LONG_SUITES = [
     name: "rebalancing",
     purpose:
       "Cuts off a zone, and later drains each client, under two jobs that only `install --rebalance` selects. " +
-      "They must be even again within ten minutes, without a failed request behind Traefik, although the leader is killed.",
+      "They must be even again within ten minutes, without a failed request behind Traefik, although the leader is killed. " +
+      "A third job leaves a client that loses packets, and returns after the repair.",
     needs: ["root", "micromamba"],
-    minutes: 25,
+    minutes: 38,
     gate: true,
     tests: long("rebalancing"),
   },

@@ -7,7 +7,7 @@ import { ConsulError, type NodeCheck } from "../../src/agents/consul/api.js";
 import { NomadError } from "../../src/agents/nomad/api.js";
 import { steeringCalls, type NomadSteering } from "../../src/agents/nomad/steering/calls.js";
 import type { NomadClient } from "../../src/agents/nomad/steering/clients.js";
-import { NO_SELECTION } from "../../src/agents/nomad/steering/selection.js";
+import { NO_SELECTION, selectJob } from "../../src/agents/nomad/steering/selection.js";
 import type { StuckJob } from "../../src/agents/nomad/steering/stuck-job.js";
 import { RoundLoop, type RoundLoopDeps } from "../../src/features/steering/round-loop.js";
 import { MovePlanner } from "../../src/features/steering/planner/move-planner.js";
@@ -376,8 +376,10 @@ export class EligibilityModel {
         read("list jobs", () =>
           [...this.jobs].flatMap(([jobId, { followsRanks, rebalance = "false", hasMeta }]) => {
             const [hasRebalanceKey, isLeaving] = [rebalance !== "false", withLeaving && hasMeta];
-            const listed = { namespace: "default", jobId, hasRebalanceKey, isLeaving };
-            return followsRanks || hasRebalanceKey || isLeaving ? listed : [];
+            const name = { namespace: "default", jobId };
+            const isSelected = selectJob(this.selection, name) === "selected";
+            const listed = { ...name, hasRebalanceKey, isLeaving, isSelected };
+            return followsRanks || hasRebalanceKey || isLeaving || isSelected ? listed : [];
           }),
         ),
       runningJobs: () =>
@@ -391,7 +393,7 @@ export class EligibilityModel {
         );
         const TaskGroups = [{ Name: "web", Count: count, ...group }];
         const Meta = {
-          ibrl_follow_ranks: String(followsRanks),
+          ...(followsRanks !== undefined && { ibrl_follow_ranks: String(followsRanks) }),
           ...(hasMeta && { ibrl_leave_bad_hosts: "true" }),
           ...(rebalance && { ibrl_rebalance: rebalance }),
         };

@@ -1,6 +1,6 @@
 /**
  * Rebalances two jobs that have neither a key nor a shutdown_delay, behind a real Traefik: after a zone has returned, and
- * after each client was drained. The install has only --rebalance. node-1 is the server and the workstation. The four
+ * after each client was drained. A third job then leaves a client that loses packets. The install has only --rebalance. node-1 is the server and the workstation. The four
  * clients are in zones of two, one and one, which are Nomad datacenters.
  */
 import { writeFileSync } from "node:fs";
@@ -33,6 +33,8 @@ const ZONES = ["a", "a", "a", "b", "c"];
 /** The ending of the names sends the caller's requests through Traefik. The pair may use only two of the zones. */
 const PAIR = { name: "pair-routed", count: 2, datacenters: ["a", "b"], even: "ab" };
 const SIX = { name: "six-routed", count: 6, datacenters: ["*"], even: "aabbcc" };
+/** Its spread is over the clients. */
+const FOUR = { name: "four-routed", count: 4, datacenters: ["*"], even: "aabc" };
 const JOBS = [PAIR, SIX];
 type Job = typeof SIX;
 
@@ -69,12 +71,12 @@ function note(text: string): void {
   process.stderr.write(`${new Date().toISOString().slice(11, 19)} ${text}\n`);
 }
 
-async function runJob({ name, count, datacenters }: Job): Promise<void> {
+async function runJob({ name, count, datacenters }: Job, spreadOver = "node.datacenter"): Promise<void> {
   const serve = "exec /usr/bin/python3 -m http.server --directory local $NOMAD_PORT_http 2> /dev/null";
   const job = `job "${name}" {
     namespace   = "shop"
     datacenters = ${JSON.stringify(datacenters)}
-    spread { attribute = "\${node.datacenter}" }
+    spread { attribute = "\${${spreadOver}}" }
     group "web" {
       count = ${count}
       network {
@@ -270,6 +272,41 @@ step(
     expect([failuresSince(firstCall), await markedServices(), await zonesOf(PAIR)]).toEqual([[], [], "aa"]);
   },
 );
+
+step("a selected job leaves a client that loses packets, and is even again after the repair", async () => {
+  const { consul } = lab.node(0);
+  const nodesOfJob = async () => (await passingNodes(consul, FOUR.name)).sort();
+  const clients = lab.cluster.nodes.slice(1).map(({ name }) => name);
+  await runJob(FOUR, "node.unique.id");
+  await eventually(async () => expect(await nodesOfJob()).toEqual(clients), MINUTES);
+  expect((await lab.install("--set nomad-eligibility=on")).replace(/\s+/g, " ")).toContain("Eligibility is on");
+  await caller.stop();
+  caller = await startCaller(lab, [FOUR], CALLS_PER_S);
+
+  // IBRL never takes out the only client of a datacenter, so the fault is in zone a.
+  const faulty = lab.node(2);
+  await lab.space(faulty.index).lose(0.2);
+  const sinceMs = Date.now();
+  await eventually(async () => {
+    const nodes = await nodesOfJob();
+    expect([nodes.length, nodes.includes(faulty.name)]).toEqual([FOUR.count, false]);
+  }, MINUTES);
+  note(`the job has left ${faulty.name} ${Math.round((Date.now() - sinceMs) / 1_000)} s after the loss began`);
+  await sleep(ROUTES_SETTLE_MS);
+
+  // The loss itself has failed requests until now.
+  const firstCall = caller.outcomes().length;
+  await lab.space(faulty.index).lose(0);
+  await eventually(async () => expect(await nodesOfJob()).toEqual(clients), { ...MINUTES, timeoutMs: TEN_MINUTES_MS });
+  await sleep(ROUTES_SETTLE_MS);
+  const moves = (await storedLedger(consul)).actions.filter(({ jobId }) => jobId === FOUR.name);
+  expect(moves).toMatchObject([
+    { goal: "faulty", node: faulty.name, outcome: "done" },
+    { goal: "spread", destination: faulty.name, outcome: "done" },
+  ]);
+  expect(caller.outcomes().length).toBeGreaterThan(firstCall);
+  expect([failuresSince(firstCall), await markedServices()]).toEqual([[], []]);
+});
 
 independentCase("neither job has a new version", async () => {
   for (const { name } of JOBS)

@@ -64,3 +64,22 @@ export function generateRebalanced(seed: number): Scenario {
     quietAtMs: Math.max(atMs, ...faults.map((fault) => fault.atMs + (fault.forMs ?? 0) + 1_000)),
   };
 }
+
+/** All jobs are only selected, and a client loses packets for long enough to become ineligible. */
+export function generateFaulty(seed: number): Scenario {
+  const base = generateRebalanced(seed);
+  const random = seededRandom(seed + 2 ** 27);
+  const groups = base.groups.map((group) => {
+    Object.assign(group.job, { followsRanks: false, leavesBadHosts: false, isSelected: true });
+    return { ...group, hasNoPolicy: true, hasSpread: false };
+  });
+  const atMs = between(3 * MINUTE_MS, 5 * MINUTE_MS, random);
+  const forMs = between(6 * MINUTE_MS, 15 * MINUTE_MS, random);
+  // The other faults meet the moves off the client.
+  const others = base.faults
+    .filter(({ kind }) => kind !== "dead zone" && kind !== "drain")
+    .map((fault) => ({ ...fault, atMs: atMs + between(MINUTE_MS, 4 * MINUTE_MS, random) }));
+  const faults: Fault[] = [{ kind: "lossy node", atMs, forMs, seed }, ...others];
+  const quietAtMs = Math.max(...faults.map((fault) => fault.atMs + (fault.forMs ?? 0) + 1_000));
+  return { ...base, eligibility: "on", groups, failovers: [], faults, quietAtMs };
+}

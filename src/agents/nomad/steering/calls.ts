@@ -54,7 +54,7 @@ export function steeringCalls(send: SendNomadCall) {
   const followingJobs = ({ selection = NO_SELECTION, withLeaving, ...options }: JobListOptions = {}): Promise<
     ListedJob[]
   > => {
-    const filter = movableJobsFilter(selection) + (withLeaving ? ` or "${LEAVE_BAD_HOSTS_META_KEY}" in Meta` : "");
+    const filter = (withLeaving ? `"${LEAVE_BAD_HOSTS_META_KEY}" in Meta or ` : "") + movableJobsFilter(selection);
     const decode = (value: unknown) =>
       json
         .array(json.anyObject)

@@ -3,7 +3,7 @@ import { stringMap } from "../decode.js";
 import * as json from "../../../base/json/json-fields.js";
 import type { Doubt } from "./stateless.js";
 
-/** A job sets this key in its `meta` to "true" to have its allocations moved off nodes with a bad network. */
+/** A job sets this key in its `meta` to "true" to leave the nodes that IBRL has made ineligible, or to "false" to stay although it is rebalanced. */
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";
 /** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
 export const FOLLOW_META_KEY = "ibrl_follow_ranks";
@@ -64,7 +64,11 @@ export function readMoveKeys(
     /** Without the key, the mode is that of following, and without either key that of the selection. */
     rebalanceMode: selection === "excepted" ? undefined : rebalanceMode,
     hasRebalanceKey: ofJob.has(REBALANCE_META_KEY) || ofGroup.has(REBALANCE_META_KEY),
-    leavesBadHosts: hasOptedIn(LEAVE_BAD_HOSTS_META_KEY),
+    /** Undefined if the job has no such key, and the group does not opt out. */
+    leavesBadHosts:
+      ofJob.has(LEAVE_BAD_HOSTS_META_KEY) || (ofGroup.get(LEAVE_BAD_HOSTS_META_KEY) ?? "true") !== "true"
+        ? hasOptedIn(LEAVE_BAD_HOSTS_META_KEY)
+        : undefined,
     /** True if the group may cross datacenters even for a policy without a target. */
     crossesDatacenters: hasOptedIn(CROSS_DATACENTERS_META_KEY),
     /** True if it may cross them only to leave a faulty node. */

@@ -23,7 +23,16 @@ interface NamedGroup extends RankedGroup {
 /** The owner of a selected job cannot see these obstacles in its own file, or would not think of them. */
 const TEMPLATE_OBSTACLES = ["restarts-others", "restarts-itself"];
 
-export function rebalancingLines({ selection }: Plan, preview: RebalancingPreview | undefined): (string | false)[] {
+const ON_FAULTY_NODES = {
+  on: "Eligibility is on, so selected jobs also leave a node whose network has been faulty for two minutes.",
+  "dry-run": "Eligibility is in a dry run, so IBRL only records which selected jobs would leave a faulty node.",
+  off: "Eligibility is off, so selected jobs stay on a faulty node. To move them, add --set nomad-eligibility=on.",
+};
+
+export function rebalancingLines(
+  { selection, parsed }: Plan,
+  preview: RebalancingPreview | undefined,
+): (string | false)[] {
   if (preview === undefined) return [];
   const unmatched = [...selection.include, ...selection.except].filter(
     (entry) => !preview.jobs.some((job) => matchesEntry(entry, job)),
@@ -34,6 +43,7 @@ export function rebalancingLines({ selection }: Plan, preview: RebalancingPrevie
   return [
     selection.include.length > 0 && `${count} ${selected.length === 1 ? "is" : "are"} selected. No job is changed.`,
     selection.include.length > 0 && LOSS_TEXT,
+    selection.include.length > 0 && ON_FAULTY_NODES[parsed.placement.eligibility],
     ...(selected.length > 0 ? [moveLine(groupsOf(selected))] : []),
     ...obstacleLines(groupsOf(matched)),
     unmatched.length > 0 && `No service job matches ${listText(unmatched)}.`,

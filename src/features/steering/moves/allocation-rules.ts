@@ -13,6 +13,11 @@ const DEFAULT_MIN_HEALTHY = 2;
 export interface ProposedStop {
   allocation: GroupAllocation;
   isOnFaultyNode: boolean;
+  /**
+   * True if the job's own key asks to leave a faulty node. That waives the rules on templates, primaries, checks and notice to
+   * callers. The owner of a job that is only selected has not been asked.
+   */
+  acceptsRisks: boolean;
   /** True if the move's goal is not urgent. */
   isOptional?: boolean;
   /** The group's other allocations on these clients do not count as healthy. */
@@ -35,7 +40,7 @@ export function reasonToStay(
   const group = job.groups.get(allocation.group);
   if (group === undefined) return { code: "group-removed" };
   const obstacle =
-    tieToNode(group) ?? reasonTooSmall(group) ?? (stop.isOnFaultyNode ? undefined : riskOfMoving(group, stop.mayMark));
+    tieToNode(group) ?? reasonTooSmall(group) ?? (stop.acceptsRisks ? undefined : riskOfMoving(group, stop.mayMark));
   if (obstacle !== undefined) return obstacle;
   // The replacement would run the current version, and only a running allocation shows that this version works.
   if (allocation.jobVersion !== job.version) return { code: "old-version" };
@@ -77,13 +82,13 @@ function unhealthy(allocation: GroupAllocation, healthOf: HealthOf): StayReason 
  * requests, because `on_update` can make Nomad ignore a failing check.
  */
 function harmToCallers(
-  { allocation, isOnFaultyNode }: ProposedStop,
+  { allocation, acceptsRisks }: ProposedStop,
   counted: readonly GroupAllocation[],
   healthOf: HealthOf,
 ): StayReason | undefined {
   const { instances: own, rotation } = healthOf(allocation);
   // The operator may be examining the instance, and its replacement would go straight into rotation.
-  if (!isOnFaultyNode && rotation?.isInMaintenance === true) return { code: "in-maintenance" };
+  if (!acceptsRisks && rotation?.isInMaintenance === true) return { code: "in-maintenance" };
   const siblings = counted.map((one) => ({
     allocationId: one.id,
     node: one.clientName,
@@ -93,12 +98,12 @@ function harmToCallers(
   if (own !== undefined)
     return (
       lackOfStandIns(own, siblings) ??
-      (isOnFaultyNode ? undefined : (primaryRole(own, others) ?? outageOf([own, ...others])))
+      (acceptsRisks ? undefined : (primaryRole(own, others) ?? outageOf([own, ...others])))
     );
-  // A bad network often makes the allocation's own checks unreadable. It may still leave if all checks of its siblings
-  // pass.
+  // A bad network often makes the allocation's own checks unreadable. It could be a primary, so it leaves only at its
+  // job's own request, and only if all checks of its siblings pass.
   const areFlawless = others.every((all) => all.length > 0 && all.every(({ level }) => level === LEVEL.passing));
-  return others.length > 0 && areFlawless ? undefined : unhealthy(allocation, healthOf);
+  return acceptsRisks && others.length > 0 && areFlawless ? undefined : unhealthy(allocation, healthOf);
 }
 
 /**
@@ -113,7 +118,7 @@ function sharesFault(other: GroupAllocation, { allocation, isOnFaultyNode }: Pro
   return isOnFaultyNode && other.clientId === allocation.clientId && fails(allocation) && fails(other);
 }
 
-/** Returns why the group leaves only faulty nodes. dependent-jobs.ts has the reason that needs a look at other jobs. */
+/** Returns why the group moves only if it `acceptsRisks`. dependent-jobs.ts has the reason that needs a look at other jobs. */
 export function riskOfMoving(group: MovableGroup, mayMark = false): GroupObstacle | undefined {
   return risksOfMoving(group, mayMark)[0];
 }

@@ -33,15 +33,15 @@ const REASONS = {
   jobFile: {
     "not-opted-in": () => `The job's meta does not set ${FOLLOW_META_KEY} = "true".`,
     "opted-out": ({ key }: { key: string }) => `The group's meta turns ${key} off.`,
-    "not-a-service": () => "IBRL moves only service jobs to better-ranked nodes.",
+    "not-a-service": () => "IBRL moves only service jobs.",
     "not-one-policy": () => "The group's affinities must refer to the ranks of exactly one policy.",
     "invalid-min-healthy": () => `The group's ${MIN_HEALTHY_META_KEY} must be a whole number, such as "1".`,
     "group-too-small": tooSmallText,
     "not-rescheduled": () =>
-      "Nomad would not reschedule a failed replacement, so IBRL moves these allocations only if their node is faulty. Allow attempts in the group's reschedule block.",
+      "Nomad would not reschedule a failed replacement. Allow attempts in the group's reschedule block.",
     "restarts-itself": ({ service }: { service: string }) =>
       `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
-      'IBRL therefore moves them only if their node is faulty. Give that template change_mode = "signal" with a change_signal, or "noop".',
+      'Give that template change_mode = "signal" with a change_signal, or "noop".',
     "restarts-others": (listing: Restarted & { service: string }) =>
       `A move would restart ${restartedText(listing)}, because a template there lists the service "${listing.service}". ${TEMPLATE_ADVICE}`,
     "unknown-lookup": (listing: Restarted) =>

@@ -90,7 +90,7 @@ export class StopGuard {
 
   /** Returns a reason if the stop would restart other jobs or groups. Rejects with NomadError. */
   async reasonInRestarts(stop: ProposedStop, signal: AbortSignal): Promise<StayReason | undefined> {
-    if (stop.isOnFaultyNode) return undefined;
+    if (stop.acceptsRisks) return undefined;
     const reasons = await this.deps.dependents.obstacles(this.job, stop.allocation.group, signal);
     return reasons.find(({ code }) => stop.isOptional || code !== "unknown-lookup");
   }
@@ -112,12 +112,12 @@ export class StopGuard {
   }
 
   #planMark(stop: ProposedStop, { live: members, healthOf, readAtMs }: GroupReading): Verdict<Pick<SafeStop, "mark">> {
-    const { allocation, isOnFaultyNode, mayMark } = stop;
+    const { allocation, isOnFaultyNode, acceptsRisks, mayMark } = stop;
     const group = this.job.groups.get(allocation.group);
     const waitMs = group && mayMark ? waitAfterMarkMs(group) : 0;
     if (waitMs === 0) return {};
     // The whole time is left only if a service has no delay of its own.
-    const isNeeded = !isOnFaultyNode && waitMs === CALLER_NOTICE_MS;
+    const isNeeded = !acceptsRisks && waitMs === CALLER_NOTICE_MS;
     const { rotation } = healthOf(allocation);
     if (rotation === undefined)
       return isNeeded ? { stay: { code: "mark-failed", error: "Its services cannot be read." } } : {};

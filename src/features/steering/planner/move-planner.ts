@@ -418,12 +418,13 @@ function ineligibleClients({ mode, ledger, conditions }: Round): Cluster["inelig
 }
 
 function proposedStop(
-  { allocation, isOnFaultyNode }: RankedAllocation,
+  { allocation, group, isOnFaultyNode, leaveMode }: RankedAllocation,
   avoided: ReadonlySet<string>,
   { mayMark }: MovePlannerDeps["marker"],
 ): ProposedStop {
   // Other allocations on the same node may count as healthy. Otherwise, if two of three ran on a bad node, neither could
   // ever leave it.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-  return { allocation, isOnFaultyNode, avoided: otherAvoided, mayMark };
+  const hasOwnKey = leaveMode === undefined || group.leavesBadHosts === true || group.hasRebalanceKey;
+  return { allocation, isOnFaultyNode, acceptsRisks: isOnFaultyNode && hasOwnKey, avoided: otherAvoided, mayMark };
 }

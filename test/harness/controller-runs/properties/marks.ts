@@ -49,14 +49,16 @@ export class Marks {
     return this.#servesAlone(allocation) ? `${allocation.label} is marked, although nothing else serves` : undefined;
   }
 
-  /** A move off a faulty node goes ahead if its mark fails. */
+  /** A move off a faulty node goes ahead if its mark fails, unless the job is only selected. */
   stopViolation({ allocation, isForRank }: Stop): string | undefined {
     const { nomad, marks, faults } = this.world;
     const { group, client } = allocation.placed;
     const siblings = nomad.live(nomad.groupOf(allocation)).filter((one) => one !== allocation);
     if (siblings.some((one) => marks.allocations.includes(one)))
       return `${allocation.label} is stopped while a sibling is marked`;
-    const isFaulty = !isForRank || faults.isDead(client) || faults.has("slow node", client);
+    const { isSelected, followsRanks, leavesBadHosts } = group.job;
+    const hasOwnKey = !isSelected || leavesBadHosts || (followsRanks && !group.hasNoPolicy);
+    const isFaulty = hasOwnKey && (!isForRank || faults.isDead(client) || faults.has("slow node", client));
     if (group.shutdownDelayMs !== 0 || isWorker(allocation) || siblings.length === 0 || isFaulty) return undefined;
     const markedForMs = marks.markedForMs(allocation);
     return markedForMs < CALLER_NOTICE_MS

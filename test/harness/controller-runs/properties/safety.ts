@@ -40,9 +40,19 @@ export class Safety {
   }
 
   #wrongTime({ allocation, atMs }: Stop): string | undefined {
-    const { nomad, pause } = this.world;
+    const { nomad, pause, faults } = this.world;
     const { job, name } = allocation.placed.group;
     if (!job.followsRanks && !job.rebalances && !job.leavesBadHosts) return "hits a job that has not opted in";
+    const { client, group } = allocation.placed;
+    if (this.world.goal === "faulty" && (group.hasNoPolicy || !job.followsRanks)) {
+      // Nomad could choose an eligible client again.
+      if (
+        nomad.clients[client]?.isEligible &&
+        atMs - (nomad.clients[client].eligibilityEvents.at(-1)?.atMs ?? 0) > UNNOTICED_MS
+      )
+        return "is off a client that is eligible";
+      if (!job.leavesBadHosts && faults.has("job excepted from the selection", job)) return "hits an excepted job";
+    }
     if (atMs - pause.sinceMs > UNNOTICED_MS && atMs < pause.untilMs) return "ignores the operator's pause";
     const deployment = nomad.deployments.get(job);
     if (!deployment?.isActive || !deployment.covers(name) || atMs - deployment.beganAtMs <= UNNOTICED_MS)

@@ -119,6 +119,8 @@ describe("planInstall with --rebalance: the setting", () => {
 
 describe("planText with --rebalance", () => {
   const UNEVEN = { from: { clientId: "a", count: 2 }, to: { clientId: "b", count: 0 } };
+  const OFF =
+    "Eligibility is off, so selected jobs stay on a faulty node. To move them, add --set nomad-eligibility=on.";
   const TEMPLATE = { obstacleCode: "restarts-others", obstacle: "A move would restart the job proxy." };
 
   function serviceJob(name: string, rebalancing: Partial<RankedGroup["rebalancing"]>, count = 2): RankedJob {
@@ -148,7 +150,7 @@ describe("planText with --rebalance", () => {
       serviceJob("default/keyed", { mode: "true", uneven: UNEVEN }),
     );
     expect(section).toBe(
-      `5 jobs are selected. No job is changed. ${LOSS_TEXT} ` +
+      `5 jobs are selected. No job is changed. ${LOSS_TEXT} ${OFF} ` +
         "These uneven groups would move: shop/web (zone-a 2, zone-b 0). " +
         "Not selected (static port): shop/dns. A namespace or a wildcard selects only what looks like a stateless web service. " +
         "After the install, `hypercore cluster explain JOB` has the details. Cannot move (sticky disk): shop/db. " +
@@ -156,10 +158,19 @@ describe("planText with --rebalance", () => {
     );
   });
 
+  test.each([
+    ["on", "Eligibility is on, so selected jobs also leave a node"],
+    ["dry-run", "IBRL only records which selected jobs would leave"],
+  ])("says what nomad-eligibility=%s means for the selected jobs", (mode, words) => {
+    expect(sectionFor({ ...SHOP.set, "nomad-eligibility": mode }, serviceJob("shop/web", { mode: "true" }))).toContain(
+      words,
+    );
+  });
+
   test("names an entry that matches no job, because a mistyped exception protects nothing", () => {
     const set = { rebalance: "shop", "rebalance-except": "shop/postgers" };
     expect(sectionFor(set, serviceJob("shop/postgres", { mode: "true" }))).toBe(
-      `1 job is selected. No job is changed. ${LOSS_TEXT} No group would move now. No service job matches shop/postgers.`,
+      `1 job is selected. No job is changed. ${LOSS_TEXT} ${OFF} No group would move now. No service job matches shop/postgers.`,
     );
   });
 });

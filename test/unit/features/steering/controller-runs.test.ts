@@ -1,7 +1,7 @@
 import { generateScenario, type Scenario } from "../../../harness/controller-runs/generate.js";
 import { generatePinned } from "../../../harness/controller-runs/pinned-groups.js";
 import { playScenario } from "../../../harness/controller-runs/play.js";
-import { generateRebalanced } from "../../../harness/controller-runs/rebalanced-jobs.js";
+import { generateFaulty, generateRebalanced } from "../../../harness/controller-runs/rebalanced-jobs.js";
 import { generateZones } from "../../../harness/controller-runs/zones.js";
 
 /** Each run fails without the safeguard for its fault. After a change of the generator, choose such seeds again. */
@@ -49,6 +49,13 @@ describe("two controllers in generated runs", () => {
     const { violations, rebalancingStops, evenGroups } = await playScenario(generateRebalanced(2));
     expect([violations, evenGroups]).toEqual([[], [true, true, true]]);
     expect(rebalancingStops.length).toBeGreaterThan(0);
+  });
+
+  test("selected jobs leave a client that loses packets, and are even again after its repair", async () => {
+    const { violations, stops, rebalancingStops, evenGroups } = await playScenario(generateFaulty(2));
+    expect([violations, evenGroups.every(Boolean)]).toEqual([[], true]);
+    expect(rebalancingStops.length).toBeGreaterThan(0);
+    expect(stops).toBeGreaterThan(rebalancingStops.length);
   });
 
   test("a seed gives the same run again", async () => {

@@ -53,13 +53,20 @@ export function followModeOf(group: MovableGroup): MoveMode | undefined {
 /** A group without a policy does not follow, and so needs the key or the selection. A group of one has nothing to even out. */
 export function rebalanceModeOf(group: MovableGroup): MoveMode | undefined {
   const { length } = policiesOf(group);
-  const isAsked = group.hasRebalanceKey || group.selection === "selected";
-  return group.count > 1 && (length === 1 || (length === 0 && isAsked)) ? group.rebalanceMode : undefined;
+  return group.count > 1 && (length === 1 || (length === 0 && isAsked(group))) ? group.rebalanceMode : undefined;
 }
 
-/** Says whether the group leaves the nodes that IBRL has made ineligible. */
+function isAsked({ hasRebalanceKey, selection }: MovableGroup): boolean {
+  return hasRebalanceKey || selection === "selected";
+}
+
+/** Says whether the group leaves the nodes that IBRL has made ineligible. Rebalancing includes that, unless the group leaves by its ranks. */
 export function leaveModeOf(group: MovableGroup): MoveMode | undefined {
-  return group.leavesBadHosts ? "true" : undefined;
+  const { leavesBadHosts, rebalanceMode, count, minHealthy } = group;
+  if (leavesBadHosts !== undefined) return leavesBadHosts ? "true" : undefined;
+  const leavesByRank = group.followsRanks || rebalanceMode === DRY_RUN ? followModeOf(group) : undefined;
+  // A group of one that has not accepted an outage would only cause a notice at each fault.
+  return isAsked(group) && !leavesByRank && (count > 1 || minHealthy === "0") ? rebalanceMode : undefined;
 }
 
 /** Returns what keeps the group from being rebalanced, whether or not it has opted in. */

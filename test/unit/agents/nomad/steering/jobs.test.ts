@@ -21,7 +21,7 @@ describe("decodeMovableJob", () => {
     const metaOf = (value: string | undefined) => ({ Meta: Object.fromEntries(keys.map((key) => [key, value])) });
     expect(decodeGroup(metaOf(group), metaOf(job))).toMatchObject({
       followsRanks: optsIn,
-      leavesBadHosts: optsIn,
+      leavesBadHosts: job && optsIn,
       crossesDatacenters: optsIn,
       mayLeaveData,
     });

@@ -94,7 +94,7 @@ describe("withSelection", () => {
   );
 
   test("permits no other move than rebalancing", () => {
-    expect(groupOf({})).toMatchObject({ followsRanks: false, leavesBadHosts: false, mayLeaveData: false });
+    expect(groupOf({})).toMatchObject({ followsRanks: false, leavesBadHosts: undefined, mayLeaveData: false });
   });
 });
 

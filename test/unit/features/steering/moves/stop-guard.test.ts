@@ -303,7 +303,7 @@ describe("StopGuard and what callers get", () => {
       ["names by index", "moves", [{ a: UP }, { b: UP }, { c: UP }]],
       ["names by index with a sibling down", "too-few-serving", [{ a: DOWN }, { b: UP }, { c: UP }]],
       ["a hidden instance beside standbys", "health-unknown", [...web(DOWN, DOWN), {}]],
-      ["a hidden instance beside passing ones", "moves", [...web(UP, UP), {}]],
+      ["a hidden instance, which could be a primary, beside passing ones", "health-unknown", [...web(UP, UP), {}]],
     ])("%s: %s", async (_, expected, registered) => {
       expect(await outcome(serving([{ Provider, ...READY }], registered))).toBe(expected);
     });
