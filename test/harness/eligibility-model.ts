@@ -372,7 +372,7 @@ export class EligibilityModel {
         change(`${id} ${isEligible ? "eligible" : "ineligible"}`, () =>
           this.setEligible(this.clients.get(id) as NomadClient, isEligible),
         ),
-      followingJobs: ({ withLeaving = false } = {}) =>
+      movableJobs: ({ withLeaving = false } = {}) =>
         read("list jobs", () =>
           [...this.jobs].flatMap(([jobId, { followsRanks, rebalance = "false", hasMeta }]) => {
             const [hasRebalanceKey, isLeaving] = [rebalance !== "false", withLeaving && hasMeta];

@@ -101,7 +101,7 @@ export async function surveyCluster(connections: Connections): Promise<Survey> {
     nomad.submittedJob(CONTROLLER_JOB),
     consul.kvGet(leaderLockKey(datacenter)),
   ]);
-  const movingJobs = await nomad.steering.followingJobs({ withLeaving: true });
+  const movingJobs = await nomad.steering.movableJobs({ withLeaving: true });
   const served = new Set(allocations.filter(({ hasEnded }) => !hasEnded).map(({ clientId }) => clientId));
   const jobNodes = new Set(clients.filter(({ id }) => served.has(id)).map(({ consulNode }) => consulNode));
   const serverVersions = await nomad.serverVersions();

@@ -143,7 +143,7 @@ function nomadOf(running: RunningCluster, scheduler: Scheduler, stops: Stop[], b
   });
   return {
     ...steeringCalls(({ operation }) => Promise.reject(new Error(`The model lacks the call "${operation}"`))),
-    followingJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
+    movableJobs: async () => [...jobs.keys()].map((jobId) => ({ namespace: "default", jobId })),
     job: (name) => responding(documentOf(jobs.get(name.jobId) as Job)).job(name),
     allocations: (name) => responding(allocationsOf(jobs.get(name.jobId) as Job)).allocations(name),
     deployingGroups: async () => ({ all: [], unplaced: [] }),

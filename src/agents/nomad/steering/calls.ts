@@ -51,7 +51,7 @@ export interface ExtraAllocations {
 
 export function steeringCalls(send: SendNomadCall) {
   /** Lists the service jobs that IBRL may move, if only in a dry run, in all namespaces that the token may list. */
-  const followingJobs = ({ selection = NO_SELECTION, withLeaving, ...options }: JobListOptions = {}): Promise<
+  const movableJobs = ({ selection = NO_SELECTION, withLeaving, ...options }: JobListOptions = {}): Promise<
     ListedJob[]
   > => {
     const filter = (withLeaving ? `"${LEAVE_BAD_HOSTS_META_KEY}" in Meta or ` : "") + movableJobsFilter(selection);
@@ -114,7 +114,7 @@ export function steeringCalls(send: SendNomadCall) {
       const path = `${nodePath(id)}/eligibility`;
       return send({ operation: "eligibility", needs: "node:write", method: "POST", path, body }, () => {}, options);
     },
-    followingJobs,
+    movableJobs,
     /** Lists the jobs that run or wait for a client, without those that another job has launched. */
     runningJobs: (options?: NomadCallOptions) => {
       const query = { namespace: "*", filter: 'ParentID == "" and Status != "dead"' };

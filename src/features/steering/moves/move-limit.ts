@@ -1,5 +1,5 @@
 /**
- * Says how many moves for a rank may wait for their replacements at once. Like TCP's slow start, the limit grows with each
+ * Says how many moves may wait for their replacements at once. Like TCP's slow start, the limit grows with each
  * success. It is kept in memory, so a new leader begins with the minimum. It does no I/O.
  */
 import type { StoredMove } from "../ledger.js";
@@ -14,10 +14,10 @@ const JOBS_PER_MOVE = 10;
 export class MoveLimit {
   /** The stopped allocations whose replacements have served. A round whose write fails sees the same ones again. */
   readonly #served = new Set<string>();
-  #followingJobs = 0;
+  #movableJobs = 0;
 
   get value(): number {
-    const share = Math.floor(this.#followingJobs / JOBS_PER_MOVE);
+    const share = Math.floor(this.#movableJobs / JOBS_PER_MOVE);
     return Math.max(MIN_LIMIT, Math.min(MIN_LIMIT + this.#served.size, share));
   }
 
@@ -26,8 +26,8 @@ export class MoveLimit {
   }
 
   /** The limit stays at its minimum while one of the `open` moves has failed or is overdue. */
-  update(followingJobs: number, open: readonly StoredMove[], nowMs: number): void {
-    this.#followingJobs = followingJobs;
+  update(movableJobs: number, open: readonly StoredMove[], nowMs: number): void {
+    this.#movableJobs = movableJobs;
     if (open.some((move) => move.hasFailed === true || isOverdue(move, nowMs))) this.reset();
   }
 

@@ -95,9 +95,9 @@ function gainTest(from: Standing, goal: Goal, layout: Layout): (to: RankedClient
 }
 
 /** Nomad avoids putting a group's allocations together, so up to the group's size each further client makes a gain more likely. */
-function chancesOf(from: Standing, { goal, layout, job, clients, allRanked: [ranked] }: Review) {
+function chancesOf(from: Standing, { goal, layout, job, clients, allMovable: [movable] }: Review) {
   const isGain = gainTest(from, goal, layout);
-  const gaining = ranked ? countReachable(ranked, job, clients.filter(isGain), { outsiders: new Set() }) : 0;
+  const gaining = movable ? countReachable(movable, job, clients.filter(isGain), { outsiders: new Set() }) : 0;
   const shortOfGoal = layout.group.count - layout.used.filter(isGain).length;
   return { isGain, shortOfGoal, choices: Math.min(gaining, layout.group.count) };
 }

@@ -13,7 +13,7 @@ import {
   isSingle,
   NO_POLICY,
   policiesOf,
-  type RankedAllocation,
+  type MovableAllocation,
   rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
@@ -25,7 +25,7 @@ export interface ObservedJob extends JobLayout, Cluster {
   job: MovableJob;
   /** The list includes the allocations that have ended. */
   all: readonly GroupAllocation[];
-  allRanked: readonly RankedAllocation[];
+  allMovable: readonly MovableAllocation[];
   scopeOf: (policy: string) => Reach;
   /** Returns undefined while the policy or its target cannot be read. */
   targetOf: (policy: string) => TargetState | undefined;
@@ -33,7 +33,7 @@ export interface ObservedJob extends JobLayout, Cluster {
 }
 
 /** An allocation that falls short of a goal. It can be a candidate for several. */
-export interface Candidate extends RankedAllocation {
+export interface Candidate extends MovableAllocation {
   goal: Goal;
   /** True if a move for this goal is only recorded. */
   isDryRun: boolean;
@@ -56,7 +56,7 @@ const NO_NODE_LEFT: Candidate["choice"] = {
 
 /** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
 export function candidatesOf(observed: ObservedJob, usable: readonly RankedClient[]): Candidate[] {
-  const byGroup = groupByKey(observed.allRanked, ({ allocation }) => allocation.group);
+  const byGroup = groupByKey(observed.allMovable, ({ allocation }) => allocation.group);
   const candidates = [...byGroup].flatMap(([name, members]) => candidatesIn(name, members, observed, usable));
   const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
   return candidates
@@ -66,7 +66,7 @@ export function candidatesOf(observed: ObservedJob, usable: readonly RankedClien
 
 function candidatesIn(
   groupName: string,
-  members: readonly RankedAllocation[],
+  members: readonly MovableAllocation[],
   observed: ObservedJob,
   usable: readonly RankedClient[],
 ) {
@@ -81,33 +81,33 @@ function candidatesIn(
   const measures = measuresOf(layout);
   const byClient = groupByKey(used, ({ id }) => id);
   const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
-  const shortfallsOf = (ranked: RankedAllocation) => {
-    if (ranked.leaveMode) {
+  const shortfallsOf = (movable: MovableAllocation) => {
+    if (movable.leaveMode) {
       const measure = { goal: FAULTY, ...faultyClients(layout) };
-      const choice = choose(ranked, measure, usable, { ...observed, countOn, usable, scope: scopeOf(NO_POLICY) });
-      return [{ goal: FAULTY, isDryRun: ranked.leaveMode === DRY_RUN, choice: choice ?? NO_NODE_LEFT, change: -1 }];
+      const choice = choose(movable, measure, usable, { ...observed, countOn, usable, scope: scopeOf(NO_POLICY) });
+      return [{ goal: FAULTY, isDryRun: movable.leaveMode === DRY_RUN, choice: choice ?? NO_NODE_LEFT, change: -1 }];
     }
-    const gains = groupByKey(reachableClients(ranked, job, usable), (to) => gainOf(measures, ranked.client, to));
+    const gains = groupByKey(reachableClients(movable, job, usable), (to) => gainOf(measures, movable.client, to));
     return measures.flatMap((measure) => {
       const { goal } = measure;
       const isRebalancing = goal.urgency === "rebalancing";
       const mode = isRebalancing ? rebalanceMode : followMode;
       const scope = { ...scopeOf(policy), ...(isRebalancing && { crossesUnasked: true }) };
       const gaining = gains.get(measure) ?? [];
-      const choice = mode && choose(ranked, measure, gaining, { ...observed, countOn, usable, scope });
+      const choice = mode && choose(movable, measure, gaining, { ...observed, countOn, usable, scope });
       if (choice === undefined) return [];
-      const change = Math.min(0, ...gaining.map((to) => measure.changeOf(ranked.client, to)));
+      const change = Math.min(0, ...gaining.map((to) => measure.changeOf(movable.client, to)));
       return { goal, isDryRun: mode === DRY_RUN, choice, change };
     });
   };
   // All allocations on one client have the same choices, and finding them takes most of a large group's check.
-  const onePerClient = new Map(members.map((ranked) => [ranked.client, ranked]));
-  const shortfalls = new Map([...onePerClient].map(([client, ranked]) => [client, shortfallsOf(ranked)]));
-  return members.flatMap((ranked) =>
-    (shortfalls.get(ranked.client) ?? []).map(({ change, ...shortfall }) => ({
-      candidate: { ...ranked, ...shortfall },
+  const onePerClient = new Map(members.map((movable) => [movable.client, movable]));
+  const shortfalls = new Map([...onePerClient].map(([client, movable]) => [client, shortfallsOf(movable)]));
+  return members.flatMap((movable) =>
+    (shortfalls.get(movable.client) ?? []).map(({ change, ...shortfall }) => ({
+      candidate: { ...movable, ...shortfall },
       change,
-      crowd: countOn(ranked.client),
+      crowd: countOn(movable.client),
     })),
   );
 }
@@ -128,40 +128,40 @@ export function layoutOf(
 
 /** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */
 function choose(
-  ranked: RankedAllocation,
+  movable: MovableAllocation,
   measure: GoalMeasure,
   gaining: readonly RankedClient[],
   comparison: Comparison,
 ): Candidate["choice"] | undefined {
   const { job, countOn, usable, scope } = comparison;
-  const allowed = alternatives(ranked, job, gaining, scope);
+  const allowed = alternatives(movable, job, gaining, scope);
   if (allowed.length === 0) {
-    const crossing = { ...ranked, group: { ...ranked.group, crossesDatacenters: true, keepsDatacenter: false } };
-    const stay = measure.withoutTarget?.(ranked.client, {
-      better: () => betterClients(ranked, job, usable, scope),
+    const crossing = { ...movable, group: { ...movable.group, crossesDatacenters: true, keepsDatacenter: false } };
+    const stay = measure.withoutTarget?.(movable.client, {
+      better: () => betterClients(movable, job, usable, scope),
       needsToCross: () => alternatives(crossing, job, gaining, scope).length > 0,
     });
     return stay && { stay };
   }
   // Beside several best nodes, rank 2 is nearly as good, and Nomad often puts the replacement there again.
-  if (isSingle(ranked) && ranked.rank === RANK.runnerUp && betterClients(ranked, job, usable, scope).length > 1)
+  if (isSingle(movable) && movable.rank === RANK.runnerUp && betterClients(movable, job, usable, scope).length > 1)
     return { stay: { code: "small-gain" } };
-  const limit = siblingLimit(ranked, measure);
+  const limit = siblingLimit(movable, measure);
   const free = allowed.filter((client) => countOn(client) < limit).map(({ id }) => id);
-  if (free.length === 0 && ranked.isOnFaultyNode)
+  if (free.length === 0 && movable.isOnFaultyNode)
     return { stay: { code: "no-allowed-node", rules: ["distinct_hosts"] } };
   if (free.length === 0) return { stay: measure.whenTaken ?? { code: "better-nodes-taken" } };
   const rules = free.map(
-    createRuleCheck(ranked, comparison, { isRebalancing: measure.goal.urgency === "rebalancing" }),
+    createRuleCheck(movable, comparison, { isRebalancing: measure.goal.urgency === "rebalancing" }),
   );
   const targets = free.filter((_, i) => rules[i] === undefined);
   if (targets.length > 0) return { targets };
-  const code = ranked.isOnFaultyNode ? "no-allowed-node" : "own-rules";
+  const code = movable.isOnFaultyNode ? "no-allowed-node" : "own-rules";
   return { stay: { code, rules: [...new Set(rules)].filter((rule) => rule !== undefined) } };
 }
 
 /** A target must run fewer of the group's allocations than this. */
-function siblingLimit({ group, client, isOnFaultyNode }: RankedAllocation, measure: GoalMeasure): number {
+function siblingLimit({ group, client, isOnFaultyNode }: MovableAllocation, measure: GoalMeasure): number {
   if (group.hasDistinctHosts) return 1;
   if (isOnFaultyNode || group.count === 1) return Infinity;
   // Nomad's penalty for a client with all siblings cancels any rank, and the client would be a single point of failure.

@@ -3,7 +3,7 @@ import type { StayReason } from "../moves/stay-reason.js";
 import type { TargetState } from "../ranks/target-moves.js";
 import type { Candidate, ObservedJob } from "./candidates.js";
 import type { ClientHealth, Health } from "./client-health.js";
-import { isSingle, nameOf, type RankedAllocation } from "./jobs/movable-groups.js";
+import { isSingle, nameOf, type MovableAllocation } from "./jobs/movable-groups.js";
 import type { Since, Wait, Waits } from "./waits.js";
 
 /** An allocation moves after a better node has existed for this long. */
@@ -32,15 +32,15 @@ const DNS_SETTLED_FOR_MS = 30_000;
 /** Each recent fault after the first doubles the time for which a client must be healthy, up to this limit. */
 const MAX_PROOF_MS = 3_600_000;
 
-export function usualWaitMs({ isOnFaultyNode }: RankedAllocation, { usualMs }: MoveDelays): number {
+export function usualWaitMs({ isOnFaultyNode }: MovableAllocation, { usualMs }: MoveDelays): number {
   return isOnFaultyNode ? Math.min(usualMs, MAX_WAIT_ON_FAULTY_NODE_MS) : usualMs;
 }
 
 /** A single allocation is down during its move, so it waits longer for a database that might return. */
-function waitMs(ranked: RankedAllocation, target: TargetState | undefined, delays: MoveDelays): number {
-  const isQuick = target?.isFollowedQuickly === true && !isSingle(ranked);
+function waitMs(movable: MovableAllocation, target: TargetState | undefined, delays: MoveDelays): number {
+  const isQuick = target?.isFollowedQuickly === true && !isSingle(movable);
   const servedMs = target?.dnsName !== undefined && delays.awaitsRest ? DNS_SETTLED_FOR_MS : 0;
-  return Math.min(usualWaitMs(ranked, delays), isQuick ? delays.afterFailoverMs - servedMs : Infinity);
+  return Math.min(usualWaitMs(movable, delays), isQuick ? delays.afterFailoverMs - servedMs : Infinity);
 }
 
 /** Returns the time at which a client will have been healthy for long enough. */

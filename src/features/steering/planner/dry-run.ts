@@ -22,13 +22,13 @@ function keyOf({ allocation, rank, goal }: Candidate): string {
 
 /** Returns a reason if the allocation is in a dry run, and needs no record or cannot get one. */
 export function reasonNotToRecord(
-  ranked: Candidate,
+  movable: Candidate,
   job: JobName,
   records: readonly DryRunRecord[],
 ): StayReason | undefined {
-  if (!ranked.isDryRun) return undefined;
-  const record = records.findLast((one) => jobKey(one) === jobKey(job) && one.waiting.includes(keyOf(ranked)));
-  if (record?.allocationId === ranked.allocation.id) return { code: "dry-run", atMs: record.atMs };
+  if (!movable.isDryRun) return undefined;
+  const record = records.findLast((one) => jobKey(one) === jobKey(job) && one.waiting.includes(keyOf(movable)));
+  if (record?.allocationId === movable.allocation.id) return { code: "dry-run", atMs: record.atMs };
   if (record !== undefined) return { code: "dry-run-queued" };
   // Dropping a record whose allocations still wait would only make the leader record it again.
   const current = records.filter(({ waiting }) => waiting.length > 0);
@@ -63,18 +63,18 @@ export function withRecord(
  */
 export function reviewRecord(
   record: DryRunRecord,
-  { live, allRanked, clients, targetOf }: ObservedJob,
+  { live, allMovable, clients, targetOf }: ObservedJob,
   waiting: readonly Candidate[],
 ): DryRunRecord {
   const stillWaits = (key: string) => {
     const allocation = live.find(({ id }) => id === key.split("/")[0]);
-    const ranked = allRanked.find((one) => one.allocation === allocation);
-    if (ranked === undefined) return allocation !== undefined;
-    const { policy } = ranked;
+    const movable = allMovable.find((one) => one.allocation === allocation);
+    if (movable === undefined) return allocation !== undefined;
+    const { policy } = movable;
     const target = targetOf(policy);
     if (target === undefined) return true;
-    if (target.id !== record.targetId || key.endsWith("/poor") !== ranked.rank >= RANK.poor) return false;
-    const runsGroup = (id: string) => live.some((one) => one.clientId === id && one.group === ranked.allocation.group);
+    if (target.id !== record.targetId || key.endsWith("/poor") !== movable.rank >= RANK.poor) return false;
+    const runsGroup = (id: string) => live.some((one) => one.clientId === id && one.group === movable.allocation.group);
     const isInDoubt = clients.some(
       (one) =>
         (one.isSchedulable && rankOf(one, policy) === undefined) ||

@@ -3,7 +3,7 @@
  * none above it, and its goal is the highest one that it improves. Other code reads a goal's row, and never its name.
  */
 import type { Side } from "../ranks/rank.js";
-import type { RankedAllocation } from "./jobs/movable-groups.js";
+import type { MovableAllocation } from "./jobs/movable-groups.js";
 import * as measures from "./measures.js";
 import type { Layout, Measure, Standing } from "./measures.js";
 
@@ -24,7 +24,7 @@ export interface Goal {
   /** The code of the reason to stay if no target has room. */
   noRoom: "no-room-on-better-nodes" | "no-room-on-far-nodes" | "no-room-to-rebalance";
   /** Says in the history why the allocation was moved, unless the history has that already. */
-  why: (moved: RankedAllocation) => string | undefined;
+  why: (moved: MovableAllocation) => string | undefined;
   /** How `cluster explain` shows a group that a rebalancing move would help: the word in its row, and a sentence. */
   shortfall?: { balance: "uneven" | "crowded"; text: (move: Unevenness, count: number) => string };
 }
@@ -63,7 +63,7 @@ const EVENING_OUT: Tries = { limit: 3, hasRests: true };
 
 const placeOf = ({ clientId, value }: End) => value ?? `client ${clientId.slice(0, 8)}`;
 const shareOf = (end: End, count: number) => `${end.count} of the group's ${count} allocations`;
-const hadRank = ({ rank, policy }: RankedAllocation) => `Its node had rank ${rank} by policy ${policy}.`;
+const hadRank = ({ rank, policy }: MovableAllocation) => `Its node had rank ${rank} by policy ${policy}.`;
 
 /** No allocation runs on a poor or refused client, or on a bad one that IBRL has made ineligible. */
 export const FAULTY: Goal = {

@@ -34,7 +34,7 @@ import {
   movableAllocations,
   NO_POLICY,
   policiesOf,
-  type RankedAllocation,
+  type MovableAllocation,
   rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
@@ -59,7 +59,7 @@ export interface MovePlannerDeps
     Pick<MovableJobsDeps, "selection">,
     Omit<RebalancerDeps, "clock">,
     Omit<StopGuardDeps, "nomad" | "clock"> {
-  nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "followingJobs" | "job" | "planAllocations">;
+  nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "movableJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
   marker: MoveSpacingDeps["marker"] & { readonly mayMark: boolean };
   dependents: StopGuardDeps["dependents"] & MoveSpacingDeps["dependents"];
@@ -341,7 +341,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       job,
       all,
       live,
-      allRanked: movableAllocations(job, live, this.#cluster),
+      allMovable: movableAllocations(job, live, this.#cluster),
       ...this.#cluster,
       scopeOf: (policy) => this.#scopeOf(policy),
       targetOf: (policy) => this.#targetOf(policy),
@@ -418,7 +418,7 @@ function ineligibleClients({ mode, ledger, conditions }: Round): Cluster["inelig
 }
 
 function proposedStop(
-  { allocation, group, isOnFaultyNode, leaveMode }: RankedAllocation,
+  { allocation, group, isOnFaultyNode, leaveMode }: MovableAllocation,
   avoided: ReadonlySet<string>,
   { mayMark }: MovePlannerDeps["marker"],
 ): ProposedStop {

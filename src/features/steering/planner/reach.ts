@@ -3,7 +3,7 @@ import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import { ALL_POOLS } from "../../../policy/file/among.js";
 import { isClearlyWorse, RANK, type Rank, type RankedClient, type RankScope } from "../ranks/rank.js";
-import type { RankedAllocation } from "./jobs/movable-groups.js";
+import type { MovableAllocation } from "./jobs/movable-groups.js";
 
 /** Says between which clients a move may go. */
 export interface Reach extends RankScope {
@@ -13,13 +13,13 @@ export interface Reach extends RankScope {
 
 /** Returns the schedulable clients whose ranks are better by enough to justify stopping the allocation. */
 export function betterClients(
-  ranked: RankedAllocation,
+  movable: MovableAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
   scope: Reach,
 ): RankedClient[] {
-  return alternatives(ranked, job, clients, scope).filter(({ ranks }) =>
-    isClearlyWorse(ranked.rank, ranks.get(ranked.policy)),
+  return alternatives(movable, job, clients, scope).filter(({ ranks }) =>
+    isClearlyWorse(movable.rank, ranks.get(movable.policy)),
   );
 }
 
@@ -28,21 +28,21 @@ export function betterClients(
  * changing, and one node's reboot can change the ranks of the others. `rankNow` is the rank of the allocation's own client.
  */
 export function mayHaveBetterClient(
-  ranked: RankedAllocation,
+  movable: MovableAllocation,
   rankNow: Rank | undefined,
   job: MovableJob,
   clients: readonly RankedClient[],
   scope: Reach,
 ): boolean {
   if (rankNow === undefined) return true;
-  return alternatives(ranked, job, clients, scope).some(({ ranks }) =>
-    isClearlyWorse(rankNow, ranks.get(ranked.policy) ?? RANK.best),
+  return alternatives(movable, job, clients, scope).some(({ ranks }) =>
+    isClearlyWorse(rankNow, ranks.get(movable.policy) ?? RANK.best),
   );
 }
 
 /** Returns the clients that take work, and for whose rank or side the allocation may be stopped. */
 export function alternatives(
-  { client: own, group, isOnFaultyNode }: RankedAllocation,
+  { client: own, group, isOnFaultyNode }: MovableAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
   { isByDatacenter, isAcrossPools, crossesUnasked }: Reach,
@@ -60,7 +60,7 @@ export function alternatives(
 
 /** Returns the clients in the job's pool and datacenters. */
 export function clientsOfJob(
-  { client: own }: RankedAllocation,
+  { client: own }: MovableAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
 ): RankedClient[] {
@@ -71,8 +71,8 @@ export function clientsOfJob(
 }
 
 /** Returns those of them that take work. */
-export function reachableClients(ranked: RankedAllocation, job: MovableJob, clients: readonly RankedClient[]) {
-  return clientsOfJob(ranked, job, clients).filter(({ isSchedulable }) => isSchedulable);
+export function reachableClients(movable: MovableAllocation, job: MovableJob, clients: readonly RankedClient[]) {
+  return clientsOfJob(movable, job, clients).filter(({ isSchedulable }) => isSchedulable);
 }
 
 /**
@@ -80,10 +80,10 @@ export function reachableClients(ranked: RankedAllocation, job: MovableJob, clie
  * job's constraints.
  */
 export function countReachable(
-  ranked: RankedAllocation,
+  movable: MovableAllocation,
   job: MovableJob,
   clients: readonly RankedClient[],
   { outsiders }: Pick<RankScope, "outsiders">,
 ): number {
-  return reachableClients(ranked, job, clients).filter(({ id }) => !outsiders.has(id)).length;
+  return reachableClients(movable, job, clients).filter(({ id }) => !outsiders.has(id)).length;
 }

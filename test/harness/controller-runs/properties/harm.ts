@@ -1,5 +1,5 @@
 /**
- * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped for a rank
+ * Bounded harm: after a move whose replacement does not serve, at most four more allocations are stopped on good nodes
  * without a serving replacement, and no group loses a second one. A replacement's failure also pauses the moves. Only
  * from 60 following jobs on can more moves be open. The failure of an optional move holds up only other optional ones.
  */
@@ -43,7 +43,7 @@ export function falseFailure(jobId: string, stops: readonly Stop[], { nomad, tim
 }
 
 export function harmViolation(
-  { allocation, atMs, isForRank, isOptional }: Stop,
+  { allocation, atMs, isOffGoodNode, isOptional }: Stop,
   earlier: readonly Stop[],
   world: World,
 ): string | undefined {
@@ -57,7 +57,7 @@ export function harmViolation(
   if (unreplaced !== undefined && world.nomad.groupOf(allocation).count === 1)
     return `the single allocation ${stopped} while the replacements of ${unreplaced.allocation.label} fail`;
   // Larger groups still leave a bad node.
-  if (!isForRank) return undefined;
+  if (!isOffGoodNode) return undefined;
   const recent = failed.find((stop) => failedForMs(stop) < PAUSE_MS);
   if (recent !== undefined)
     return `${stopped} ${failedForMs(recent) / 1_000} s after ${recent.allocation.next?.label} failed`;

@@ -87,10 +87,10 @@ export class Judge {
   judgeStop(allocation: Allocation): void {
     const { world, stops } = this;
     const atMs = world.timeline.nowMs;
-    const isForRank = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
+    const isOffGoodNode = atMs - (this.#lossyAtMs.get(allocation.placed.client) ?? -Infinity) > UNNOTICED_MS;
     const { goal } = world;
     const isRebalancing = goal === "spread" || goal === "crowding";
-    const stop = { allocation, atMs, isForRank, isOptional: isRebalancing || goal === "far" };
+    const stop = { allocation, atMs, isOffGoodNode, isOptional: isRebalancing || goal === "far" };
     this.report("safety", this.#safety.violation(stop, stops));
     this.report("safety", this.#oneAtATime.violation(stop));
     this.report("marks", this.#marks.stopViolation(stop));

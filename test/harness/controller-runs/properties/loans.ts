@@ -50,8 +50,8 @@ export class Loans {
     });
   }
 
-  stopViolation({ allocation, isForRank }: Stop): string | undefined {
-    if (!isForRank) return undefined;
+  stopViolation({ allocation, isOffGoodNode }: Stop): string | undefined {
+    if (!isOffGoodNode) return undefined;
     const { machines } = this.autoscaler;
     const own = machines[allocation.placed.client]!;
     if (isMarked(own)) return `${allocation.label} is stopped on a borrower`;

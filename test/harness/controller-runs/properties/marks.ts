@@ -50,7 +50,7 @@ export class Marks {
   }
 
   /** A move off a faulty node goes ahead if its mark fails, unless the job is only selected. */
-  stopViolation({ allocation, isForRank }: Stop): string | undefined {
+  stopViolation({ allocation, isOffGoodNode }: Stop): string | undefined {
     const { nomad, marks, faults } = this.world;
     const { group, client } = allocation.placed;
     const siblings = nomad.live(nomad.groupOf(allocation)).filter((one) => one !== allocation);
@@ -58,7 +58,7 @@ export class Marks {
       return `${allocation.label} is stopped while a sibling is marked`;
     const { isSelected, followsRanks, leavesBadHosts } = group.job;
     const hasOwnKey = !isSelected || leavesBadHosts || (followsRanks && !group.hasNoPolicy);
-    const isFaulty = hasOwnKey && (!isForRank || faults.isDead(client) || faults.has("slow node", client));
+    const isFaulty = hasOwnKey && (!isOffGoodNode || faults.isDead(client) || faults.has("slow node", client));
     if (group.shutdownDelayMs !== 0 || isWorker(allocation) || siblings.length === 0 || isFaulty) return undefined;
     const markedForMs = marks.markedForMs(allocation);
     return markedForMs < CALLER_NOTICE_MS

@@ -13,7 +13,7 @@ export interface Stop {
   allocation: Allocation;
   atMs: number;
   /** The allocation's node had a good network. */
-  isForRank: boolean;
+  isOffGoodNode: boolean;
   /** The move only evens the group out. */
   isOptional: boolean;
 }
@@ -60,9 +60,9 @@ export class Safety {
     return deployment.isPastDeadline(name, atMs) ? "fails a deployment" : "falls into a deployment";
   }
 
-  #shortage({ allocation, atMs, isForRank }: Stop, earlier: readonly Stop[]): string | undefined {
+  #shortage({ allocation, atMs, isOffGoodNode }: Stop, earlier: readonly Stop[]): string | undefined {
     // Allocations that fail on a bad node need not wait for each other, because such a stop takes nothing away.
-    if (!isForRank && !allocation.isHealthy) return undefined;
+    if (!isOffGoodNode && !allocation.isHealthy) return undefined;
     const { group } = allocation.placed;
     const isRecent = (timeMs = -Infinity) => atMs - timeMs <= UNNOTICED_MS;
     const serves = (one: Allocation) => isRecent(this.#lastServedAtMs.get(one));
@@ -74,7 +74,7 @@ export class Safety {
     if (healthy < needed) return `leaves ${healthy} healthy, instead of ${needed}`;
     if (isWorker(allocation)) return undefined;
     const serving = others.filter(serves).length;
-    if (isForRank && serving === 0 && !serves(allocation)) return "hits a group in which nothing serves";
+    if (isOffGoodNode && serving === 0 && !serves(allocation)) return "hits a group in which nothing serves";
     const isLoss = serves(allocation) && !isRecent(this.#lastWithheldAtMs.get(allocation));
     return isLoss && serving < needed ? `leaves ${serving} for callers, instead of ${needed}` : undefined;
   }

@@ -54,11 +54,11 @@ export class Sides {
   }
 
   /** Call this once for each stop. */
-  violation({ allocation, isForRank }: Stop, earlier: readonly Stop[]): string | undefined {
+  violation({ allocation, isOffGoodNode }: Stop, earlier: readonly Stop[]): string | undefined {
     const { nomad } = this.world;
     const { client } = allocation.placed;
     const [group, side] = [nomad.groupOf(allocation), nomad.sideOf(client)];
-    if (!isForRank || side === undefined || !nomad.clients[client]?.isEligible) return undefined;
+    if (!isOffGoodNode || side === undefined || !nomad.clients[client]?.isEligible) return undefined;
     const better = nomad.feasible(group).filter((one) => nomad.rankOf(one)! < nomad.rankOf(client)!);
     // A group may leave a slow client, unless its blocks treat all clients of a side alike.
     if (!group.spec.hasSpread)

@@ -9,8 +9,8 @@ import { policyOfAttribute, RANK, type Rank, type RankedClient } from "../../ran
 /** Stands for the policy of a group whose affinities name none. It gives every client the rank for no data. */
 export const NO_POLICY = "";
 
-/** Describes a live allocation whose client has a rank by the policy of the allocation's group. */
-export interface RankedAllocation {
+/** Describes a live allocation that IBRL may move, with the rank of its client by the policy of its group. */
+export interface MovableAllocation {
   allocation: GroupAllocation;
   group: MovableGroup;
   client: RankedClient;
@@ -97,7 +97,7 @@ function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
   return job.isService && rebalanceModeOf(group) !== undefined && tieToNode(group) !== undefined;
 }
 
-export function isSingle({ group }: RankedAllocation): boolean {
+export function isSingle({ group }: MovableAllocation): boolean {
   return group.count === 1;
 }
 
@@ -106,9 +106,9 @@ export function movableAllocations(
   job: MovableJob,
   allocations: readonly GroupAllocation[],
   { clients, avoided, ineligible }: Cluster,
-): RankedAllocation[] {
+): MovableAllocation[] {
   const clientsById = new Map(clients.map((client) => [client.id, client]));
-  return allocations.flatMap((allocation): RankedAllocation | [] => {
+  return allocations.flatMap((allocation): MovableAllocation | [] => {
     const group = job.groups.get(allocation.group);
     const client = clientsById.get(allocation.clientId);
     if (!allocation.isLive || group === undefined || client === undefined) return [];

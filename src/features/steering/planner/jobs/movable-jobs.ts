@@ -10,7 +10,7 @@ import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../../moves/job-turns.js";
 import { followModeOf, leaveModeOf, rebalanceModeOf } from "./movable-groups.js";
 
 export interface MovableJobsDeps {
-  nomad: Pick<NomadSteering, "followingJobs" | "job">;
+  nomad: Pick<NomadSteering, "movableJobs" | "job">;
   clock: Pick<Clock, "monoMs">;
   /** Without it, only a job's own keys count. */
   selection?: () => Selection;
@@ -41,7 +41,7 @@ export class MovableJobs {
     }
     const isFresh = clock.monoMs() - this.#listedAtMs < JOB_RECHECK_INTERVAL_MS;
     if (isFresh && hasIneligibleNodes === this.#hasIneligibleNodes) return this.names;
-    const all = await nomad.followingJobs({ selection, withLeaving: hasIneligibleNodes, signal });
+    const all = await nomad.movableJobs({ selection, withLeaving: hasIneligibleNodes, signal });
     this.#hasIneligibleNodes = hasIneligibleNodes;
     retainJobs(
       this.#jobs,

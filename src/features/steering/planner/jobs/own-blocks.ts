@@ -7,7 +7,7 @@ import type { MovableGroup } from "../../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../../base/group-by.js";
 import type { ClientValues } from "../../../../policy/file/among.js";
 import { policyOfAttribute, RANK } from "../../ranks/rank.js";
-import type { RankedAllocation } from "./movable-groups.js";
+import type { MovableAllocation } from "./movable-groups.js";
 import { isRankBonus, ownSpreadsOf } from "./rendered-blocks.js";
 
 type Spread = MovableGroup["spreads"][number];
@@ -58,7 +58,7 @@ export function canCancelRanks({ affinities }: MovableGroup): boolean {
  * a faulty node.
  */
 export function createRuleCheck(
-  { allocation, group, isOnFaultyNode }: Pick<RankedAllocation, "allocation" | "group" | "isOnFaultyNode">,
+  { allocation, group, isOnFaultyNode }: Pick<MovableAllocation, "allocation" | "group" | "isOnFaultyNode">,
   { live, valuesOf }: JobLayout,
   { isRebalancing }: { isRebalancing: boolean },
 ): (target: string) => string | undefined {

@@ -110,7 +110,7 @@ describe("steeringCalls", () => {
     ]);
   });
 
-  test("followingJobs lists the running service jobs with ibrl_leave_bad_hosts only if asked", async () => {
+  test("movableJobs lists the running service jobs with ibrl_leave_bad_hosts only if asked", async () => {
     const job = { Namespace: "team", ID: "web", Type: "service", Meta: { ibrl_leave_bad_hosts: "true" } };
     const { nomad } = respondingWith([
       job,
@@ -118,8 +118,8 @@ describe("steeringCalls", () => {
       { ...job, ID: "stopped", Stop: true },
       { ...job, ID: "opted-out", Meta: { ibrl_leave_bad_hosts: "false" } },
     ]);
-    expect(await nomad.followingJobs({ withLeaving: true })).toMatchObject([{ ...JOB, isLeaving: true }]);
-    expect(await nomad.followingJobs()).toEqual([]);
+    expect(await nomad.movableJobs({ withLeaving: true })).toMatchObject([{ ...JOB, isLeaving: true }]);
+    expect(await nomad.movableJobs()).toEqual([]);
   });
 
   test.each([

@@ -10,7 +10,7 @@ function followingOnNodes(onNodes: number[]) {
   const group = { Affinities: rankAffinities("near") };
   const job = model.addJobOnNodes("api", onNodes, { hasMeta: false, followsRanks: true, group, fields });
   const listed = { namespace: "default", jobId: "api", modifyIndex: 1 };
-  const nomad = { ...model.nomad(), followingJobs: async () => [{ ...listed }] };
+  const nomad = { ...model.nomad(), movableJobs: async () => [{ ...listed }] };
   const readJob = jest.spyOn(nomad, "job");
   model.nomad = () => nomad;
   model.startFollowingLeader();

@@ -22,7 +22,7 @@ function cluster(jobs: number, onNodes = WITHOUT_ZONE_C, more = {}) {
   // Like Nomad, the list shows each job's index, so that the leader keeps the jobs that it has read.
   model.nomad = () => ({
     ...nomad,
-    followingJobs: async () => (await nomad.followingJobs()).map((one) => ({ ...one, modifyIndex: 1 })),
+    movableJobs: async () => (await nomad.movableJobs()).map((one) => ({ ...one, modifyIndex: 1 })),
     allocations: (name) => (lists.push(name.jobId), nomad.allocations(name)),
   });
   model.startFollowingLeader();
