@@ -33,7 +33,7 @@ export function templateLines({ survey, selection, controllers }: Plan): string[
       ({ templates, mayRestart }) => mayMove && !mayRestart && templates.restarting.some(isUnknown),
       (jobs) =>
         `A template of ${jobs} restarts its task for a service whose name the job does not show. ` +
-        `IBRL therefore makes only urgent moves, such as after a failover, and does not rebalance. ${TEMPLATE_ADVICE}`,
+        `Any service that it could mean therefore gets only urgent moves, and is not rebalanced. ${TEMPLATE_ADVICE}`,
     ),
     ...lineFor(
       ({ templates, mayRestart }) => mayMove && !mayRestart && templates.restartsOnFile,

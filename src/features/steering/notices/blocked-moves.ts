@@ -2,6 +2,7 @@
 import { NomadError } from "../../../agents/nomad/api.js";
 import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
 import { groupByKey } from "../../../base/group-by.js";
+import { shortenOutsideCommands } from "../../../base/text/shell-word.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { policiesOf } from "../planner/jobs/movable-groups.js";
 import { isOptional } from "../planner/goals.js";
@@ -98,6 +99,6 @@ function hidesOtherReasons(stay: Stay): boolean {
 }
 
 function entryFor({ namespace, jobId, allocationId, reason }: Stay, known: BlockedMove | undefined, nowMs: number) {
-  const text = stayText(reason, nowMs).slice(0, MAX_REASON_LENGTH);
+  const text = shortenOutsideCommands(stayText(reason, nowMs), MAX_REASON_LENGTH);
   return { namespace, jobId, allocationId, reason: text, ...seenNow(known, WAIT_MS, nowMs) };
 }

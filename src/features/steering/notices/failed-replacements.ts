@@ -3,6 +3,7 @@
  * ended. Both can last after the mover has given up on the move.
  */
 import { NomadError } from "../../../agents/nomad/api.js";
+import { shortenOutsideCommands } from "../../../base/text/shell-word.js";
 import type { Ledger } from "../ledger.js";
 import type { MoveTracker } from "../moves/move-tracker.js";
 import { type FailedReplacement, MAX_ENTRIES, MAX_REASON_LENGTH, seenNow } from "./stored-notices.js";
@@ -51,5 +52,5 @@ async function review(entry: FailedReplacement, tracker: ReplacementReader, sign
   if (await tracker.isReplaced(entry, signal)) return undefined;
   if (entry.isLingering !== true) return entry;
   const reason = await tracker.lingeringText(entry, signal);
-  return reason === undefined ? undefined : { ...entry, reason: reason.slice(0, MAX_REASON_LENGTH) };
+  return reason === undefined ? undefined : { ...entry, reason: shortenOutsideCommands(reason, MAX_REASON_LENGTH) };
 }

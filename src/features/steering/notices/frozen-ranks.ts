@@ -1,4 +1,5 @@
 /** Tracks the policies whose ranks were current once, and are not now. It does no I/O. */
+import { shortenOutsideCommands } from "../../../base/text/shell-word.js";
 import { isPattern } from "../ranks/policies/ranked-names.js";
 import { findRankStatus, type RankStatus } from "../ranks/rank-status.js";
 import { MAX_REASON_LENGTH, seenNow, type StoredNotices } from "./stored-notices.js";
@@ -35,7 +36,12 @@ export function reviewFrozenRanks(
     const known = before.frozenRanks.find((one) => one.policy === policy);
     const timing = seenNow(known, WAIT_MS, nowMs);
     const isShown = nowMs - timing.sinceMs >= SHOW_AFTER_MS;
-    const entry = { policy, reason: problem.slice(0, MAX_REASON_LENGTH), ...timing, ...(isShown && { isShown }) };
+    const entry = {
+      policy,
+      reason: shortenOutsideCommands(problem, MAX_REASON_LENGTH),
+      ...timing,
+      ...(isShown && { isShown }),
+    };
     if (!hasSecondPrimary) return entry;
     const { secondPrimarySinceMs = nowMs } = known ?? {};
     const isDue = entry.isDue || nowMs - secondPrimarySinceMs >= SECOND_PRIMARY_WAIT_MS;

@@ -36,10 +36,10 @@ describe("lookupsIn", () => {
     { title: "doubles a text", text: `{{ $a := "a" }}${"{{ $a = print $a $a }}".repeat(100)}{{ service $a }}` },
   ])("does not know the name in a template that $title", ({ text }) => expect(queriesOf(text)).toContain("*"));
 
-  test("accepts any sequence of tokens, because Nomad's servers do not parse templates", () => {
+  test("accepts any sequence of tokens, because Nomad's servers do not parse templates", async () => {
     const tokens = '{{ }} ( ) | := = , $a . " ` "b" service nomadService printf split or range else end'.split(" ");
     const texts = fc.array(fc.constantFrom(...tokens), { maxLength: 40, size: "max" }).map((all) => all.join(" "));
-    for (const text of fc.sample(texts, { seed: 1, numRuns: 500 }))
+    for (const text of await fc.sample(texts, { seed: 1, numRuns: 500 }))
       expect(() => lookupsOf(`{{ ${text} }}`)).not.toThrow();
   });
 });
