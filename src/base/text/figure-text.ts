@@ -4,6 +4,15 @@ export function percentText(ratio: number): string {
   return `${roundForDisplay(ratio * 100)} %`;
 }
 
+/** Like `percentText`, but rounds up, so that the text is still an upper bound. */
+export function percentBoundText(ratio: number): string {
+  // Twelve digits drop the error of the multiplication, which must not round a bound of exactly 7 % up.
+  const percent = Number((ratio * 100).toPrecision(12));
+  const shown = roundForDisplay(percent);
+  const step = percent >= 10 ? 1 : Math.min(0.1, 10 ** Math.floor(Math.log10(percent)));
+  return `${shown >= percent ? shown : roundForDisplay(shown + step)} %`;
+}
+
 /** An IPv6 address gets brackets. */
 export function hostPortText(host: string, port: number | string): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;

@@ -5,7 +5,7 @@ import { type FaultLevel, type FindingKind, KINDS } from "../../beacon/diagnosis
 import { retireAdvice } from "../../beacon/diagnosis/summary/quorum.js";
 import { nomadAddressAdvice, tcpFailureText } from "../../beacon/diagnosis/summary/servers.js";
 import { NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
-import { bytesText, listText, percentText, timeText } from "../../base/text/figure-text.js";
+import { bytesText, listText, percentBoundText, timeText } from "../../base/text/figure-text.js";
 import { groupBy } from "../../base/group-by.js";
 import type { TcpFailure } from "../../beacon/records/codecs/link-codec.js";
 import { MAX_PEERS_FOR_UDP_WARNINGS } from "../../sidecar/self/agent-faults/warnings.js";
@@ -237,11 +237,11 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
   const paths = Math.min(...good.map((member) => member.paths));
   const reached = examination.servers.filter(({ result }) => result === "connected");
   const tests = {
-    [`loss below ${percentText(visibleLossRatio)}`]: true,
+    [`loss below ${percentBoundText(visibleLossRatio)}`]: true,
     [packetBytes > 0 ? `packets of ${bytesText(packetBytes)} to each peer` : "large packets"]: packetBytes > 0,
     [paths > 0 ? pluralize(paths, "path") : "paths"]: paths > 0,
     ...(paths === 0 && { UDP: false }),
-    TCP: good.every(({ tcp }) => tcp === "connected"),
+    "TCP handshakes": good.every(({ tcp }) => tcp === "connected"),
     ...Object.fromEntries(reached.map(({ of }) => [`${of}'s RPC port`, true])),
     "the agents' own UDP gossip": warned !== undefined && choice.total <= MAX_PEERS_FOR_UDP_WARNINGS,
     [agent.isLeader ? "Raft" : "Raft (run this on the leader)"]: warned !== undefined && agent.isLeader === true,
@@ -250,7 +250,7 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
   };
   const listed = (isTested: boolean): string =>
     Object.keys(tests)
-      .filter((name) => tests[name as "TCP"] === isTested)
+      .filter((name) => tests[name as "TCP handshakes"] === isTested)
       .join(", ");
   return sentences(
     `Checked: ${listed(true)}. Not tested: ${listed(false)}.`,

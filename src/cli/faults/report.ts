@@ -260,14 +260,17 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "which reply (STAMP, RFC 8762). This report calls such a pair of nodes a link. By default, each link is tested with one packet per " +
         "second, with 112 bytes of payload. Times come from the nodes' clocks. The addresses shown are the current ones.",
       mtu !== undefined &&
-        `Further tests use varying source ports (this report calls each one a flow), IP packets of up to ${bytesText(mtu)}, and TCP.`,
+        `Further tests use varying source ports (this report calls each one a flow), IP packets of up to ${bytesText(mtu)}, and TCP handshakes.`,
       faults.some(({ finding }) => finding.counters) &&
         "Counters come from the nodes' Linux kernels. A counter is listed if it rose much faster than usual during the fault.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
         "Hops come from a traceroute that uses the ports of one flow. The target node does not answer traceroute, so even a working flow " +
           "ends at the last router. A * marks a hop that does not answer.",
     ],
-    "Not tested": ["Bandwidth, application ports, container bridges, overlay networks and other datacenters."],
+    "Not tested": [
+      "Large transfers, bandwidth, the nodes' other addresses (such as IPv6), application ports, container bridges, " +
+        "overlay networks and other datacenters.",
+    ],
   };
 }
 

@@ -11,7 +11,7 @@ import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { aboutText, labelText, locationText } from "../../beacon/diagnosis/wording.js";
-import { percentText, timeText } from "../../base/text/figure-text.js";
+import { percentBoundText, timeText } from "../../base/text/figure-text.js";
 import { groupBy } from "../../base/group-by.js";
 import { incidentText } from "../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
@@ -300,10 +300,14 @@ const MAX_STATED_LOSS_RATIO = 0.2;
 /** Says which tests ran and which did not. `beyondScope` names what the sidecars never test. */
 function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []): string {
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
-  const scans = packetBytes === undefined ? [] : [`MTU ${packetBytes}`, `ECMP (${paths} flows)`];
+  const scans = packetBytes === undefined ? [] : [`MTU ${packetBytes}`, `ECMP (${pluralize(paths ?? 0, "flow")})`];
   const gaps = [...(scans.length > 0 ? [] : ["MTU", "ECMP"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
-  const loss = `loss below ${percentText(maxLossRatio)}${maxLossRatio < 0.01 ? " (1 % per node)" : ""}`;
-  const passed = [...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []), ...scans, ...(tcp ? ["TCP"] : [])];
+  const loss = `loss below ${percentBoundText(maxLossRatio)}`;
+  const passed = [
+    ...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []),
+    ...scans,
+    ...(tcp ? ["TCP handshakes"] : []),
+  ];
   return joinSentences([
     passed.length > 0 ? `Checks passed: ${passed.join(", ")}.` : undefined,
     gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,

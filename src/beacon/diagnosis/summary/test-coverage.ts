@@ -2,7 +2,15 @@
 import type { LinkView } from "../../quality/links.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 
-export const NEVER_TESTED = ["bandwidth", "other ports", "containers' bridges", "overlays", "other datacenters"];
+/** The test of TCP sends no data, and all tests use one address of each node. */
+export const NEVER_TESTED = [
+  "large transfers",
+  "bandwidth",
+  "other addresses and ports",
+  "containers' bridges",
+  "overlays",
+  "other datacenters",
+];
 
 export interface LinkTestSummary {
   /** No link loses more than this, with 95 % confidence. */

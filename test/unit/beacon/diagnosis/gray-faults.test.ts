@@ -120,7 +120,7 @@ describe("clusterHealthOf: simulated healthy network", () => {
     expect(lineFor(network)).toMatchObject({
       advice: "Loss and latency between these nodes are normal.",
       basis: expect.stringMatching(
-        /^Checks passed: loss below 0\.5 % \(1 % per node\), MTU 1500, ECMP \(32 flows\), TCP\. Not tested: bandwidth, .*\. Slowest link: 0\.3 ms/,
+        /^Checks passed: loss below 0\.5 %, MTU 1500, ECMP \(32 flows\), TCP handshakes\. Not tested: large transfers, .*\. Slowest link: 0\.3 ms/,
       ),
     });
     for (const { sent } of network.hosts) expect(sent.scanBytes).toBeLessThan(sent.steadyBytes / 2);

@@ -784,7 +784,8 @@ describe("statusLineOf: several faults", () => {
 describe("statusLineOf: what was tested", () => {
   test("names what was not tested", () => {
     expect(lineFor({}).basis).toContain(
-      "ECMP (32 flows), TCP. Not tested: bandwidth, other ports, containers' bridges, overlays, other datacenters, Raft.",
+      "ECMP (32 flows), TCP handshakes. Not tested: large transfers, bandwidth, other addresses and ports, " +
+        "containers' bridges, overlays, other datacenters, Raft.",
     );
   });
 
@@ -793,7 +794,7 @@ describe("statusLineOf: what was tested", () => {
     const [link] = inputs.links ?? [];
     const report = { ...link?.fromB?.report, scanned: { paths: 32, packetBytes: 1_500, tcp: false } };
     Object.assign(link ?? {}, { fromB: { report, ageMs: 0 } });
-    expect(lineFor(inputs).basis).toContain("ECMP (32 flows). Not tested: TCP, bandwidth");
+    expect(lineFor(inputs).basis).toContain("ECMP (32 flows). Not tested: TCP, large transfers");
   });
 
   test.each([
@@ -814,7 +815,7 @@ describe("statusHeaderLines", () => {
   test("gives a good cluster one line, and one for what was tested", () => {
     expect(headerFor(cluster())).toEqual([
       "All 10 links are good. 5 nodes reach each other as usual.",
-      "Checks passed: loss below 0.5 % (1 % per node), MTU 1500, ECMP (32 flows), TCP.",
+      "Checks passed: loss below 0.5 %, MTU 1500, ECMP (32 flows), TCP handshakes.",
     ]);
   });
 
