@@ -230,6 +230,16 @@ export const LONG_SUITES = [
     tests: long("full-zone"),
   },
   {
+    name: "templates",
+    purpose:
+      "Runs a Nomad template over all services beside 300 sidecars, of which six are real. It must render each change " +
+      "within 15 s, at rest and while a zone loses packets.",
+    needs: ["root", "micromamba"],
+    minutes: 7,
+    gate: true,
+    tests: long("templates"),
+  },
+  {
     name: "hard-outages",
     purpose:
       "Stops Nomad's server for seven minutes, lets a far zone lose packets, and registers a second primary, after " +

@@ -21,6 +21,11 @@ export function registerByHand(
   );
 }
 
+/** Writes a node, and its service or check, to the catalog itself. The agent only forwards it to the servers. */
+export function registerInCatalog(consul: ConsulAgent, registration: object): Promise<void> {
+  return put(consul, "/v1/catalog/register", JSON.stringify(registration));
+}
+
 export function deregisterByHand(consul: ConsulAgent): Promise<void> {
   return put(consul, "/v1/agent/service/deregister/ibrl-beacon");
 }

@@ -158,7 +158,7 @@ const noDisk = {
  * Returns a signer that signs a record only when its bytes are needed. Most states are never published, and signing
  * them would dominate the simulation's run time.
  */
-function deferredSigner({ identity: own, epoch, key: hex }: Self, clock: Clock): RecordSigner {
+export function deferredSigner({ identity: own, epoch, key: hex }: Self, clock: Clock): RecordSigner {
   const deferred = <R extends RecordHeader>(purpose: Purpose<R>, record: R): Verified<R> => {
     let bytes: Uint8Array | undefined;
     const sealed = () => (bytes ??= signRecord(purpose, record, own));
