@@ -108,6 +108,7 @@ export class Mover {
       marker.noteStopped(move);
       round.confirmSoon();
     } catch (error) {
+      marker.drop(move);
       planner.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));
       throw error;
     }

@@ -14,4 +14,16 @@ describe("consulHealth", () => {
       { service: "ledger", tags },
     ]);
   });
+
+  const OWN = "_nomad-task-7be0-group-web";
+  test.each([
+    { id: `_service_maintenance:${OWN}`, serviceId: OWN, isMark: false, isInMaintenance: true },
+    { id: "_node_maintenance", serviceId: "", isMark: false, isInMaintenance: true },
+    { id: `_service_maintenance:${OWN}`, serviceId: OWN, isMark: true, isInMaintenance: false },
+    { id: "_service_maintenance:other", serviceId: "other", isMark: false, isInMaintenance: false },
+  ])("tells an operator's maintenance from a mark: %j", ({ isInMaintenance, ...check }) => {
+    const services = [{ id: OWN, name: "web", tags: [], port: 80 }];
+    const checks = [{ ...check, name: "Maintenance", status: "critical" as const }];
+    expect(consulHealth("7be0", [], { name: "node-1", services, checks }).rotation).toMatchObject({ isInMaintenance });
+  });
 });

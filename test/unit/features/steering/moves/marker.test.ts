@@ -282,11 +282,11 @@ describe("Marker", () => {
     expect([await model.stayCodes(), model.calls]).toEqual([["no-room-on-better-nodes"], []]);
   });
 
-  test("removes the mark within a round if Nomad refuses the stop", async () => {
+  test("removes the mark within a second if Nomad refuses the stop", async () => {
     const { model } = await markedCluster();
     model.failures.set(`stop ${LEAVING.id}`, "permission");
     await secondsUntil(model, () => model.errors.length > 0);
-    expect(await untilUnmarked(model)).toBeLessThanOrEqual(5);
+    expect(await untilUnmarked(model)).toBeLessThanOrEqual(1);
   });
 
   test("repeats a removal that has failed", async () => {
