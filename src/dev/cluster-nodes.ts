@@ -180,5 +180,9 @@ export function preparePacketHook(nodeFolder: string): { execArgv: string[]; env
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   // scripts/bundle.mjs puts this module next to the rest of the bundle.
   const hook = new URL("./packet-hook.js", import.meta.url);
-  return { execArgv: [`--import=${hook.href}`], env: { [FAULT_DIRECTORY_VARIABLE]: directory } };
+  // The hook would miss packets that are sent through `node:ffi`, and the kernel's timestamps would miss its delays.
+  return {
+    execArgv: [`--import=${hook.href}`, "--no-experimental-ffi"],
+    env: { [FAULT_DIRECTORY_VARIABLE]: directory },
+  };
 }

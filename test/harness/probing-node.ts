@@ -240,13 +240,13 @@ export class ProbingNode {
       timers: time,
       random,
       send: (packet, to) => {
-        if (this.unreachable.has(to.address) || random() < this.lossRatio) return true;
+        if (this.unreachable.has(to.address) || random() < this.lossRatio) return undefined;
         const answer = reflector.reflect(packet, { address: OWN_ADDRESS, port: 5_000 }, time.monotonicNs());
         if (answer.ok)
           time.after(RTT_MS + (this.slow.has(to.address) ? 40 : 0), () =>
             sender.receive(answer.reply, to, time.monotonicNs()),
           );
-        return true;
+        return undefined;
       },
       onSample: ({ id }, sample) => {
         reach.add([{ id, sample }]);

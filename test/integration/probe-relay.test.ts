@@ -64,7 +64,9 @@ const received = (samples: readonly ProbeSample[]): ReceivedProbe[] =>
 /** Returns the probes that got a reply, with the round-trip times that the relay really caused. */
 function truthOf({ samples, truth }: Measured): ReceivedProbe[] {
   const roundTrips = trueRoundTripsUs(truth);
-  return received(samples).map((sample) => ({ ...sample, rttUs: roundTrips.get(sample.sequence) ?? NaN }));
+  // An exact time is that of the probe before.
+  const trueUs = ({ sequence, isExact }: ReceivedProbe) => roundTrips.get(isExact ? sequence - 1 : sequence) ?? NaN;
+  return received(samples).map((sample) => ({ ...sample, rttUs: trueUs(sample) }));
 }
 
 /**

@@ -7,6 +7,7 @@ import { agreeProbeKeys, probeKeysFromPrivate } from "../../src/sidecar/probe/pr
 import type { ProbePeers } from "../../src/sidecar/probe/thread/probe-engine.js";
 import type { KnownSender, ProbeTarget } from "../../src/sidecar/probe/probe-settings.js";
 import { CLOCK_ERROR_ESTIMATE, encodeSenderPacket } from "../../src/sidecar/probe/stamp/stamp-packet.js";
+import { freePort } from "../harness/free-port.js";
 import { ProberBench } from "../harness/prober-bench.js";
 
 jest.setTimeout(30_000);
@@ -103,6 +104,7 @@ test.each<Pairing>([
     expect(end.samples.filter(({ outcome }) => outcome === "lost")).toEqual([]);
     expect(summary).toMatchObject({ lost: 0, lossRatio: 0, duplicates: 0, reordered: 0 });
     expect(summary?.rtt?.minUs).toBeGreaterThan(0);
+    expect(summary?.isExact === true).toBe(pairing.keys === true && process.platform === "linux");
   }
 });
 
@@ -204,4 +206,19 @@ test("Prober: restarts a crashed worker with increasing backoff", async () => {
   const waits = a.crashes.map(({ respawnMs }) => respawnMs);
   expect(waits).toEqual([...waits].sort((one, other) => one - other));
   expect(waits[2]).toBeGreaterThanOrEqual(1_000);
+});
+
+test("Prober: a worker that has crashed leaves its port to the next one, which measures as before", async () => {
+  const [address, key] = ["127.0.0.1", randomBytes(32)];
+  const port = await freePort();
+  const a = bench({ listen: [{ address, port }] });
+  await a.prober.start();
+  // This key throws when a probe arrives, which ends the thread before it can close its sockets.
+  const target = { id: "self", address, port, reflector: "stateful", key } as const;
+  a.prober.setPeers({ targets: [target], senders: [{ id: "self", address, key: 7 as never }] });
+  await a.until(() => a.crashes.length > 0);
+  a.prober.setPeers({ targets: [target], senders: [{ id: "self", address, key }] });
+  await a.until(() => a.crashes.length > 1 || a.lastReport?.outgoing[0]?.summary.rtt !== undefined);
+  expect(a.crashes).toHaveLength(1);
+  if (process.platform === "linux") await a.until(() => a.lastReport?.outgoing[0]?.summary.isExact === true);
 });

@@ -95,6 +95,7 @@ function decodeProbeSample({
   sequence,
   sent_at_ms,
   rtt_us,
+  exact,
   reflector_sequence,
   reordered,
 }: ibrl.v1.ProbeSample.$Properties): ProbeSample | undefined {
@@ -103,5 +104,7 @@ function decodeProbeSample({
   if (outcome === undefined) return undefined;
   if (outcome === "lost") return { outcome, ...head };
   const reply = { ...head, reflectorSequence: reflector_sequence ?? 0, reordered: reordered ?? false };
-  return outcome === "received" ? { outcome, ...reply, rttUs: rtt_us ?? 0 } : { outcome, ...reply };
+  return outcome === "received"
+    ? { outcome, ...reply, rttUs: rtt_us ?? 0, ...(exact && { isExact: true }) }
+    : { outcome, ...reply };
 }

@@ -83,7 +83,7 @@ function toProbeResponse(event: OnDemandEvent): ProbeResponse {
       outcome,
       sequence,
       sent_at_ms: sentAtMs,
-      ...("rttUs" in more ? { rtt_us: more.rttUs } : {}),
+      ...("rttUs" in more ? { rtt_us: more.rttUs, exact: more.isExact === true } : {}),
       ...("reordered" in more ? { reordered: more.reordered, reflector_sequence: more.reflectorSequence } : {}),
     },
   };

@@ -15,7 +15,7 @@ export function probeHeaderLine(target: ProbedTarget): string {
 }
 
 const OUTCOME_TEXTS: Readonly<Record<Exclude<ProbeSample["outcome"], "received">, string>> = {
-  discarded: "answered, but not measured: this computer was too busy",
+  discarded: "answered, but without a usable time",
   lost: "no answer",
   late: "answered too late",
   duplicate: "duplicate answer",
@@ -44,6 +44,8 @@ export function probeSummary(target: ProbedTarget, findings: ProbeFindings): str
           `p95 ${usAsMsText(rtt.p95Us)}  p99 ${usAsMsText(rtt.p99Us)}  max ${usAsMsText(maxUs)} ms`,
       jitter: jitterUs !== undefined && `${usAsMsText(jitterUs)} ms (RFC 3550)`,
       pdv: pdv && `p95 ${usAsMsText(pdv.p95Us)}  p99 ${usAsMsText(pdv.p99Us)} ms over the minimum (RFC 5481)`,
+      timing:
+        rtt && (summary.isExact ? "exact, by the kernels of both hosts" : "inexact: it can include a wait for a CPU"),
       window: leftOut > 0 && `only the last ${sent} probes; ${leftOut} samples before them are left out`,
     }),
     received === 0 && summary.late > 0 && "All answers were too late. Set a longer time with -W.",
@@ -87,6 +89,7 @@ export function probeDocument(sample: ProbeSample) {
     type: "probe" as const,
     ...pick(sample, "sequence", "sentAtMs", "outcome"),
     rttMs: sample.outcome === "received" ? usToMs(sample.rttUs) : null,
+    exact: sample.outcome === "received" ? sample.isExact === true : null,
     reordered: "reordered" in sample && sample.reordered,
   };
 }
@@ -104,6 +107,7 @@ export function summaryDocument(target: ProbedTarget, findings: ProbeFindings) {
     ...pick(summary, "sent", "received", "lost", "late", "duplicates", "reordered", "discarded"),
     leftOut,
     loss: ratio === undefined || !answered ? undefined : { ratio, bursts, direction },
+    exact: rtt && summary.isExact === true,
     rtt: rtt && {
       minMs: usToMs(rtt.minUs),
       p50Ms: usToMs(rtt.p50Us),

@@ -70,6 +70,8 @@ export interface ProbeSettings {
   warmUpProbes: number;
   /** The size of each probe's UDP payload, padded with zeros. A value below STAMP's base packet is raised to that. */
   packetBytes: number;
+  /** When a peer tells the real departure of a reply. An extra packet gives each probe its own time at once. */
+  followUpMode: "next-reply" | "extra-packet";
   /** The length of the sliding window for the node's summary. It is short, so that a broken link shows soon. */
   windowMs: number;
   /**
@@ -104,6 +106,7 @@ export const DEFAULT_PROBE_SETTINGS: ProbeSettings = {
   spacingJitter: 0.2,
   warmUpProbes: 0,
   packetBytes: 0,
+  followUpMode: "next-reply",
   windowMs: 30_000,
   linkWindowMs: 300_000,
   reportMs: 5000,

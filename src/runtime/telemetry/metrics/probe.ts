@@ -57,7 +57,7 @@ export function createProbeMetrics(registry: Registry) {
     ),
     probesDiscarded: counter(
       "hypercore_ibrl_probes_discarded_total",
-      "Probe replies whose round-trip time was discarded, because the sidecar was too busy to read them promptly.",
+      "Probe replies without a usable round-trip time, such as the first from a peer, or the one after a lost reply.",
     ),
     probeDuplicates: counter(
       "hypercore_ibrl_probe_duplicates_total",

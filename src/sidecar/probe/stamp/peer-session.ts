@@ -2,41 +2,88 @@
  * Holds the sender's side of one STAMP session. It numbers the probes, remembers the recent ones, and turns replies and
  * timeouts into samples, but sends nothing itself.
  *
- * The round-trip time is (T4 − T1) − (T3 − T2). T4 − T1 is measured on the local monotonic clock, and T3 − T2 comes
- * from the reply. T1 is the midpoint of two clock readings around the send call, which takes about 0.1 ms. The time to
- * compute the HMAC is thus excluded.
- *
  *   sent ──reply──▶ received ──reply──▶ duplicate …
  *     └──timeout──▶ lost ──reply──▶ late ──reply──▶ duplicate …
+ *
+ * The round-trip time is (T4 − T1) − (T3 − T2), and each host measures its own difference. The time is exact if the
+ * kernels give all four timestamps. T3 − T2 then comes in a follow-up (stamp-packet.ts), usually with the next reply.
+ * Samples must not wait for that, so each has the exact time of the probe before it.
+ *
+ * Otherwise T3 − T2 comes from the reply itself. If this host's kernel gives no T1 either, it is the midpoint of two
+ * clock readings around the send call, which takes about 0.1 ms.
  */
-import type { ProbeSample } from "../../../beacon/quality/statistics.js";
+import type { DiscardedProbe, ProbeSample } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
+import { type KernelTime, knownNs } from "./kernel-clock.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
-import type { ProbeTarget } from "../probe-settings.js";
-import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket, type PacketFault } from "./stamp-packet.js";
+import type { ProbeSettings, ProbeTarget } from "../probe-settings.js";
+import {
+  CLOCK_ERROR_ESTIMATE,
+  decodeReflectorPacket,
+  encodeSenderPacket,
+  type FollowUp,
+  type PacketFault,
+  type ReflectorPacket,
+} from "./stamp-packet.js";
 
 /** A reply is still recognised as late or duplicate if its probe is among this many most recent ones. */
 const REMEMBERED_PROBES = 64;
 
-/** A send that takes longer than this was interrupted, so the probe's send time is unknown. */
+/** A send that takes longer than this was interrupted, so only the kernel knows when the probe left. */
 const MAX_SEND_NS = 1_000_000n;
+
+/**
+ * If more exchanges in a row lack a timestamp, the times are inexact until the timestamps return. A firewall that
+ * passes each packet to a program has that effect.
+ */
+const MAX_UNSTAMPED_EXCHANGES = 3;
 
 interface SentProbe {
   sequence: number;
   timestamp: bigint;
-  /** `sentNs` is the monotonic time at the middle of the send call, and `earliestNs` at its start. */
-  sentNs: bigint;
-  earliestNs: bigint;
   sentAtMs: number;
-  /** Whether the thread was interrupted during the send, so that the packet's send time is unknown. */
-  interrupted: boolean;
   state: "in-flight" | "answered" | "lost";
+  /** The monotonic times before and after the send call. */
+  earliestNs: bigint;
+  latestNs: bigint;
+  /** Undefined if the socket has no timestamps. */
+  departure?: KernelTime | undefined;
+  /** T4 − T1 by the kernel, until the follow-up has been used. */
+  elapsedNs?: bigint | undefined;
+  /** The reply and the extra packet can arrive in either order, and the first waits here for the other. */
+  answer?: Answer;
+  extraPacket?: ReflectorPacket;
 }
 
-/** The sample that a received packet yields, or the reason why the packet was refused. */
-export type ReplyResult =
-  | { ok: true; sample: ProbeSample }
-  | { ok: false; reason: PacketFault | "unmatched" | "bad-residence" };
+interface Timing {
+  sample: ProbeSample;
+  /** True if the reflector claims to have held a probe for a negative time, or for longer than the whole round trip. */
+  isImpossible?: true;
+}
+
+/** A reply as a sample without a time, and with the best time that needs no follow-up. */
+interface Answer {
+  reply: DiscardedProbe;
+  inexact: Timing;
+}
+
+/** It has no sample if it is only the first of a reply and its extra packet. */
+interface AcceptedPacket extends Partial<Timing> {
+  ok: true;
+  /** The reply says that its probe, which was sent at `sentAtMs`, spent `residenceNs` in the reflector's host. */
+  held?: { sentAtMs: number; residenceNs: bigint };
+}
+
+/** What a received packet yields, or the reason why it was refused. */
+export type ReplyResult = AcceptedPacket | { ok: false; reason: PacketFault | "unmatched" };
+
+export interface ReplyTimes {
+  readNs: bigint;
+  /** Undefined if the socket has no timestamps. */
+  arrival: KernelTime | undefined;
+  /** True if this node saturates the link itself, so that the reply must not be timed. */
+  isSaturated: boolean;
+}
 
 export class PeerSession {
   readonly exchanges: ExchangeLog;
@@ -45,99 +92,125 @@ export class PeerSession {
   private nextSequence = 0;
   private highestAnsweredSequence = -1;
   private inFlight: SentProbe | undefined;
+  private unstampedExchanges = 0;
 
   constructor(
     readonly target: ProbeTarget,
     /** The session identifier of RFC 8972, 1..65535. */
     readonly ssid: number,
-    private readonly packetBytes: number,
+    private readonly settings: Pick<ProbeSettings, "packetBytes" | "timeoutMs" | "followUpMode">,
   ) {
     this.exchanges = new ExchangeLog(ssid);
     this.exchanges.startAtZero();
   }
 
+  /** When the probe in flight was sent, on the monotonic clock. */
   get sentNs(): bigint | undefined {
-    return this.inFlight?.sentNs;
+    return this.inFlight?.latestNs;
   }
 
-  /**
-   * Returns the next probe, or undefined while one is in flight. The caller must send it at once and then call `sent`.
-   */
+  /** Returns the next probe, or undefined while one is in flight. The caller must send it at once and call `onSent`. */
   nextPacket(unixNs: bigint): Buffer | undefined {
     if (this.inFlight !== undefined) return undefined;
     const sequence = this.nextSequence++;
     const timestamp = ntpFromUnixNs(unixNs);
     const sentAtMs = Number(unixNs / 1_000_000n);
-    this.inFlight = {
-      sequence,
-      timestamp,
-      sentNs: 0n,
-      earliestNs: 0n,
-      sentAtMs,
-      interrupted: false,
-      state: "in-flight",
-    };
+    this.inFlight = { sequence, timestamp, sentAtMs, state: "in-flight", earliestNs: 0n, latestNs: 0n };
     this.probes[sequence % REMEMBERED_PROBES] = this.inFlight;
-    const packet = { sequence, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: this.ssid };
-    return encodeSenderPacket(packet, this.target.key, this.packetBytes);
+    const { followUpMode, packetBytes } = this.settings;
+    const packet = { sequence, timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: this.ssid, followUpMode };
+    return encodeSenderPacket(packet, this.target.key, packetBytes);
   }
 
   /** Records that the packet left between the two monotonic times. */
-  recordSendTime(earliestNs: bigint, latestNs: bigint): void {
-    if (this.inFlight === undefined) return;
-    this.inFlight.sentNs = (earliestNs + latestNs) / 2n;
-    this.inFlight.earliestNs = earliestNs;
-    this.inFlight.interrupted = latestNs - earliestNs > MAX_SEND_NS;
+  onSent(earliestNs: bigint, latestNs: bigint, departure: KernelTime | undefined): void {
+    if (this.inFlight !== undefined) Object.assign(this.inFlight, { earliestNs, latestNs, departure });
   }
 
-  /** Marks the probe in flight as lost. The caller must have read the socket since the timeout passed. */
+  /** Ends the probe in flight. The caller must have read the socket since the timeout passed. */
   timeout(): ProbeSample | undefined {
     const probe = this.inFlight;
     if (probe === undefined) return undefined;
-    probe.state = "lost";
     this.settle(probe);
+    if (probe.answer !== undefined) return probe.answer.reply;
+    probe.state = "lost";
     return { outcome: "lost", sequence: probe.sequence, sentAtMs: probe.sentAtMs };
   }
 
-  /**
-   * Turns a received packet into a sample. `stalled` means that the packet may have waited for this thread, so its
-   * round-trip time is discarded. A reply is refused if the reflector claims to have held the probe for longer than the
-   * whole round trip.
-   */
-  handleReply(bytes: Uint8Array, receivedNs: bigint, stalled: boolean): ReplyResult {
+  handleReply(bytes: Uint8Array, times: ReplyTimes): ReplyResult {
     const decoded = decodeReflectorPacket(bytes, this.target.key);
     if (!decoded.ok) return decoded;
     const { packet } = decoded;
-    const { senderSequence: sequence, sequence: reflectorSequence } = packet;
-    const probe = this.probes[sequence % REMEMBERED_PROBES];
+    const probe = this.probeOf(packet.senderSequence);
     // A reflector older than RFC 8972 returns 0 for the session identifier.
     const isOurs = packet.ssid === this.ssid || packet.ssid === 0;
     // The reply must echo the probe's exact timestamp, which an off-path forger would have to guess.
-    if (probe?.sequence !== sequence || probe.timestamp !== packet.senderTimestamp || !isOurs) {
-      return { ok: false, reason: "unmatched" };
+    if (probe?.timestamp !== packet.senderTimestamp || !isOurs) return { ok: false, reason: "unmatched" };
+    if (packet.followUpMode === "only-follow-up") {
+      probe.extraPacket = packet;
+      return { ok: true, ...this.joinExtraPacket(probe) };
     }
-    const { sentAtMs, state } = probe;
+    const { sequence, sentAtMs, state } = probe;
     const reordered = sequence < this.highestAnsweredSequence;
-    const untimed = (outcome: "duplicate" | "late" | "discarded"): ReplyResult => ({
-      ok: true,
-      sample: { outcome, sequence, sentAtMs, reflectorSequence, reordered },
-    });
-    if (state === "answered") return untimed("duplicate");
-    this.highestAnsweredSequence = Math.max(this.highestAnsweredSequence, sequence);
-    if (state === "lost") {
-      probe.state = "answered";
-      return untimed("late");
-    }
-    const residenceNs = timestampDifferenceNs(packet.timestamp, packet.receiveTimestamp, packet.error);
-    if (residenceNs < 0n || residenceNs > receivedNs - probe.earliestNs) return { ok: false, reason: "bad-residence" };
-    const rttNs = receivedNs - probe.sentNs - residenceNs;
+    const reply = { outcome: "discarded", sequence, sentAtMs, reflectorSequence: packet.sequence, reordered } as const;
+    if (state === "answered") return { ok: true, sample: { ...reply, outcome: "duplicate" } };
     probe.state = "answered";
+    this.highestAnsweredSequence = Math.max(this.highestAnsweredSequence, sequence);
+    const [leftNs, arrivedNs] = [knownNs(probe.departure), knownNs(times.arrival)];
+    if (leftNs !== undefined && arrivedNs !== undefined && !times.isSaturated) probe.elapsedNs = arrivedNs - leftNs;
+    const residenceNs = timestampDifferenceNs(packet.timestamp, packet.receiveTimestamp, packet.error);
+    const held = { sentAtMs, residenceNs };
+    if (state === "lost") return { ok: true, sample: { ...reply, outcome: "late" }, held };
     this.exchanges.add(sequence, probe.timestamp, packet.timestamp);
+    const inexact = times.isSaturated ? { sample: reply } : this.inexactTime(probe, reply, residenceNs, times);
+    const mode = times.arrival === undefined ? undefined : packet.followUpMode;
+    if (mode === "extra-packet") {
+      probe.answer = { reply, inexact };
+      return { ok: true, held, ...this.joinExtraPacket(probe) };
+    }
     this.settle(probe);
-    // A negative time means that the send was interrupted after the packet had left.
-    if (stalled || probe.interrupted || rttNs < 0n) return untimed("discarded");
-    const rttUs = Number(rttNs) / 1000;
-    return { ok: true, sample: { outcome: "received", rttUs, sequence, sentAtMs, reflectorSequence, reordered } };
+    const timed = mode === undefined ? inexact : this.exactTime(probe, { reply, inexact }, packet.followUp);
+    return { ok: true, held, ...timed };
+  }
+
+  private joinExtraPacket(probe: SentProbe): Timing | undefined {
+    const { answer, extraPacket } = probe;
+    if (probe !== this.inFlight || answer === undefined || extraPacket === undefined) return undefined;
+    this.settle(probe);
+    return this.exactTime(probe, answer, extraPacket.followUp);
+  }
+
+  private exactTime(probe: SentProbe, { reply, inexact }: Answer, followUp: FollowUp | undefined): Timing {
+    const isStamped = probe.elapsedNs !== undefined && followUp !== undefined;
+    this.unstampedExchanges = isStamped ? 0 : this.unstampedExchanges + 1;
+    if (this.unstampedExchanges > MAX_UNSTAMPED_EXCHANGES) return inexact;
+    const timed = followUp && this.probeOf(followUp.senderSequence);
+    if (followUp === undefined || timed?.elapsedNs === undefined) return { sample: reply };
+    const rttNs = timed.elapsedNs - followUp.residenceNs;
+    timed.elapsedNs = undefined;
+    return rttNs > 0n ? this.withTime(reply, rttNs, { isExact: true }) : { sample: reply, isImpossible: true };
+  }
+
+  private inexactTime(probe: SentProbe, reply: DiscardedProbe, residenceNs: bigint, times: ReplyTimes): Timing {
+    const { earliestNs, latestNs } = probe;
+    const [leftNs, arrivedNs = times.readNs] = [knownNs(probe.departure), knownNs(times.arrival)];
+    if (residenceNs < 0n || residenceNs > arrivedNs - earliestNs) return { sample: reply, isImpossible: true };
+    const rttNs = arrivedNs - (leftNs ?? (earliestNs + latestNs) / 2n) - residenceNs;
+    // A negative time also means that the send was interrupted, after the packet had left.
+    const wasInterrupted = rttNs <= 0n || (leftNs === undefined && latestNs - earliestNs > MAX_SEND_NS);
+    return wasInterrupted ? { sample: reply } : this.withTime(reply, rttNs);
+  }
+
+  /** A time beyond the timeout is left out. Its reply was late, or has waited for a frozen thread. */
+  private withTime(reply: DiscardedProbe, rttNs: bigint, kind?: { isExact: true }): Timing {
+    const rttUs = Number(rttNs) / 1_000;
+    if (rttUs > this.settings.timeoutMs * 1_000) return { sample: reply };
+    return { sample: { ...reply, outcome: "received", rttUs, ...kind } };
+  }
+
+  private probeOf(sequence: number): SentProbe | undefined {
+    const probe = this.probes[sequence % REMEMBERED_PROBES];
+    return probe?.sequence === sequence ? probe : undefined;
   }
 
   private settle(probe: SentProbe): void {

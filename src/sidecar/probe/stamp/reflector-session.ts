@@ -4,6 +4,7 @@
  * few hundred bytes plus that log.
  */
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
+import type { FollowUp } from "./stamp-packet.js";
 
 /**
  * A wider anti-replay window would delay the finishing of the log's 16-probe chunks. It is not needed, because a sender
@@ -22,6 +23,8 @@ export class ReflectorSession {
   readonly exchanges: ExchangeLog;
   /** When the session's last probe was answered, on the monotonic clock. */
   answeredNs = 0n;
+  /** The follow-up of the reply that left last. It is undefined if the kernel gave no timestamps for it. */
+  followUp: FollowUp | undefined;
   private highestSequence = -1;
   /** In this bitmap, bit i is set if the probe with sequence number `highest - i` was answered. */
   private answeredBitmap = 0;

@@ -9,20 +9,24 @@
  * peer's budget. A source port with a verified packet has its own work budget. Scan probes have no session, and a
  * separate rate limit (scan-packet.ts). Node cannot read the TTL of a received packet, so the Session-Sender TTL is 0,
  * although RFC 8762 asks for a copy.
+ *
+ * A reply's T2 is the kernel's timestamp if there is one, so no sender measures how long a probe waited for this thread.
+ * Rate limits and the spacing of replies go by the time of reading, because that is when the replies leave.
  */
 import type { ExchangeRecord } from "../../../beacon/quality/exchange.js";
+import { type KernelTime, knownNs } from "./kernel-clock.js";
 import { KnownSenders, type SenderEntry } from "./known-senders.js";
 import { ntpFromUnixNs } from "./ntp-time.js";
 import type { ProbeClock } from "./probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ReflectorSettings } from "../probe-settings.js";
-import type { ReflectorSessionCounters } from "./reflector-session.js";
+import type { ReflectorSession, ReflectorSessionCounters } from "./reflector-session.js";
 import { decodeRequestedRounds, encodeScanReplySequence } from "./scan-packet.js";
 import {
   CLOCK_ERROR_ESTIMATE,
   decodeSenderPacket,
   encodeReflectorPacket,
-  type HmacKey,
   type PacketFault,
+  type ReflectorPacket,
   type SenderPacket,
 } from "./stamp-packet.js";
 import { TokenBucket } from "../../../runtime/limits/token-bucket.js";
@@ -34,8 +38,23 @@ export interface ReflectorCounters {
   dropped: Record<DropReason, number>;
 }
 
-/** If `delayMs` is present, the caller sends the reply only after that time. */
-export type Reflection = { ok: true; reply: Uint8Array; delayMs?: number } | { ok: false; reason: DropReason };
+export interface Answer {
+  ok: true;
+  reply: Uint8Array;
+  /** If this is present, the caller sends the reply only after this time. */
+  delayMs?: number;
+  /** Takes the reply's departure. If it returns a packet, the caller sends that too. */
+  onSent?(departure: KernelTime | undefined): Uint8Array | undefined;
+}
+
+export type Reflection = Answer | { ok: false; reason: DropReason };
+
+interface Datagram {
+  bytes: Uint8Array;
+  from: ProbeEndpoint;
+  readNs: bigint;
+  arrival: KernelTime | undefined;
+}
 
 /** What the reflector saw of one peer's probes. It becomes this node's report on a link that the peer probes. */
 export interface IncomingSession extends ReflectorSessionCounters {
@@ -53,6 +72,8 @@ const INCOMING_SESSION_TTL_NS = 300_000_000_000n;
 const RECEIVING_WINDOW_NS = 10_000_000_000n;
 
 const MAX_UNKNOWN_SENDERS = 4;
+const MAX_HOST_DELAYS = 1_000;
+const NO_PADDING = new Uint8Array();
 
 export class Reflector {
   readonly counters: ReflectorCounters = {
@@ -61,6 +82,8 @@ export class Reflector {
   };
   /** Unknown senders have probed from these addresses. The probe engine clears the set after each report. */
   readonly unknownSenders = new Set<string>();
+  /** How long each answered probe of a session waited for this thread. The probe engine empties the list likewise. */
+  readonly hostDelaysUs: number[] = [];
   private readonly known: KnownSenders;
   private readonly openModeBudget?: TokenBucket;
 
@@ -104,26 +127,28 @@ export class Reflector {
   }
 
   /**
-   * Returns the reply to a datagram that was read at the monotonic time `receivedNs`, or the reason for dropping it.
+   * Returns the reply to a datagram that was read at the monotonic time `readNs`, or the reason for dropping it.
+   * `arrival` is undefined if the socket has no timestamps.
    */
-  reflect(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): Reflection {
-    const result = this.answer(bytes, from, receivedNs);
+  reflect(bytes: Uint8Array, from: ProbeEndpoint, readNs: bigint, arrival?: KernelTime): Reflection {
+    const result = this.answer({ bytes, from, readNs, arrival });
     if (result.ok) this.counters.answered += 1;
     else this.counters.dropped[result.reason] += 1;
     return result;
   }
 
-  private answer(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): Reflection {
+  private answer(datagram: Datagram): Reflection {
+    const { bytes, from, readNs } = datagram;
     const entries = this.known.findByAddress(from.address, from.port);
     if (entries.length === 0) {
       if (this.unknownSenders.size < MAX_UNKNOWN_SENDERS) this.unknownSenders.add(from.address);
-      return this.answerUnknown(bytes, receivedNs);
+      return this.answerUnknown(datagram);
     }
-    const receivedMs = Number(receivedNs) / 1e6;
+    const readMs = Number(readNs) / 1e6;
     let reason: DropReason = "unknown-peer";
     for (const entry of entries) {
       const { key } = entry.sender;
-      if (key !== undefined && !entry.tryTakeHmacCheck(from.port, receivedMs)) {
+      if (key !== undefined && !entry.tryTakeHmacCheck(from.port, readMs)) {
         reason = "rate";
         entry.rateDrops += 1;
         continue;
@@ -134,70 +159,80 @@ export class Reflector {
         continue;
       }
       const { packet } = decoded;
-      if (key !== undefined && packet.ssid === 0) return this.answerScan(entry, packet, bytes, receivedNs);
+      if (key !== undefined && packet.ssid === 0) return this.answerScan(entry, packet, datagram);
       const session = entry.session(from.port, packet.ssid);
       if (session.isReplay(packet.sequence)) return { ok: false, reason: "replay" };
       if (key !== undefined) entry.markVerified(from.port);
-      if (!entry.replyRateLimit.tryTake(receivedMs)) return { ok: false, reason: "rate" };
-      const delayMs = entry.scheduleReply(receivedNs);
-      session.answeredNs = receivedNs;
-      const { reply, timestamp } = this.encode(packet, session.accept(packet.sequence), bytes, receivedNs, key);
-      session.recordExchange(packet.sequence, packet.timestamp, timestamp);
-      return delayMs > 0 ? { ok: true, reply, delayMs } : { ok: true, reply };
+      if (!entry.replyRateLimit.tryTake(readMs)) return { ok: false, reason: "rate" };
+      const delayMs = entry.scheduleReply(readNs);
+      const answer = this.answerSession(entry, session, packet, datagram);
+      return delayMs > 0 ? { ...answer, delayMs } : answer;
     }
     return { ok: false, reason };
   }
 
-  private answerScan(entry: SenderEntry, packet: SenderPacket, bytes: Uint8Array, receivedNs: bigint): Reflection {
-    if (!entry.acceptScan(packet)) return { ok: false, reason: "replay" };
-    if (!entry.scanReplyRateLimit.tryTake(Number(receivedNs) / 1e6)) {
+  private answerSession(
+    entry: SenderEntry,
+    session: ReflectorSession,
+    probe: SenderPacket,
+    datagram: Datagram,
+  ): Answer {
+    const { bytes, readNs, arrival } = datagram;
+    const { key } = entry.sender;
+    const arrivedNs = knownNs(arrival);
+    if (arrivedNs !== undefined && this.hostDelaysUs.length < MAX_HOST_DELAYS)
+      this.hostDelaysUs.push(Math.max(0, Number(readNs - arrivedNs)) / 1_000);
+    session.answeredNs = readNs;
+    const reply = this.replyTo(probe, session.accept(probe.sequence), datagram);
+    session.recordExchange(probe.sequence, probe.timestamp, reply.timestamp);
+    const mode = probe.followUpMode;
+    if (arrival === undefined || (mode !== "next-reply" && mode !== "extra-packet"))
+      return { ok: true, reply: encodeReflectorPacket(reply, bytes, key) };
+    reply.followUpMode = mode;
+    if (mode === "next-reply") reply.followUp = session.followUp;
+    const onSent = (departure: KernelTime | undefined): Uint8Array | undefined => {
+      const leftNs = knownNs(departure);
+      const isStamped = leftNs !== undefined && arrivedNs !== undefined && leftNs > arrivedNs;
+      const followUp = isStamped ? { senderSequence: probe.sequence, residenceNs: leftNs - arrivedNs } : undefined;
+      session.followUp = followUp;
+      if (mode === "next-reply") return undefined;
+      return encodeReflectorPacket({ ...reply, followUpMode: "only-follow-up", followUp }, NO_PADDING, key);
+    };
+    return { ok: true, reply: encodeReflectorPacket(reply, bytes, key), onSent };
+  }
+
+  private answerScan(entry: SenderEntry, probe: SenderPacket, datagram: Datagram): Reflection {
+    if (!entry.acceptScan(probe)) return { ok: false, reason: "replay" };
+    if (!entry.scanReplyRateLimit.tryTake(Number(datagram.readNs) / 1e6)) {
       entry.rateDrops += 1;
       return { ok: false, reason: "rate" };
     }
-    const rounds = decodeRequestedRounds(packet.sequence);
+    const rounds = decodeRequestedRounds(probe.sequence);
     if (rounds > 0) this.onScanRequest(entry.sender.id, rounds);
-    const { reply } = this.encode(
-      packet,
-      encodeScanReplySequence(entry.rateDrops),
-      bytes,
-      receivedNs,
-      entry.sender.key,
-    );
-    return { ok: true, reply };
+    const reply = this.replyTo(probe, encodeScanReplySequence(entry.rateDrops), datagram);
+    return { ok: true, reply: encodeReflectorPacket(reply, datagram.bytes, entry.sender.key) };
   }
 
-  private answerUnknown(bytes: Uint8Array, receivedNs: bigint): Reflection {
+  private answerUnknown(datagram: Datagram): Reflection {
     if (this.openModeBudget === undefined) return { ok: false, reason: "unknown-peer" };
-    const decoded = decodeSenderPacket(bytes);
+    const decoded = decodeSenderPacket(datagram.bytes);
     if (!decoded.ok) return decoded;
-    if (!this.openModeBudget.tryTake(Number(receivedNs) / 1e6)) return { ok: false, reason: "rate" };
-    return { ok: true, reply: this.encode(decoded.packet, decoded.packet.sequence, bytes, receivedNs).reply };
+    if (!this.openModeBudget.tryTake(Number(datagram.readNs) / 1e6)) return { ok: false, reason: "rate" };
+    const reply = this.replyTo(decoded.packet, decoded.packet.sequence, datagram);
+    return { ok: true, reply: encodeReflectorPacket(reply, datagram.bytes) };
   }
 
-  private encode(
-    packet: SenderPacket,
-    sequence: number,
-    received: Uint8Array,
-    receivedNs: bigint,
-    key?: HmacKey,
-  ): { reply: Uint8Array; timestamp: bigint } {
-    const receiveTimestamp = ntpFromUnixNs(this.clock.unixNsAt(receivedNs));
-    const timestamp = ntpFromUnixNs(this.clock.unixNsAt(this.clock.monotonicNs()));
-    const reply = encodeReflectorPacket(
-      {
-        sequence,
-        timestamp,
-        receiveTimestamp,
-        error: CLOCK_ERROR_ESTIMATE,
-        ssid: packet.ssid,
-        senderSequence: packet.sequence,
-        senderTimestamp: packet.timestamp,
-        senderError: packet.error,
-        senderTtl: 0,
-      },
-      received,
-      key,
-    );
-    return { reply, timestamp };
+  private replyTo(probe: SenderPacket, sequence: number, { readNs, arrival }: Datagram): ReflectorPacket {
+    return {
+      sequence,
+      receiveTimestamp: ntpFromUnixNs(this.clock.unixNsAt(knownNs(arrival) ?? readNs)),
+      timestamp: ntpFromUnixNs(this.clock.unixNsAt(this.clock.monotonicNs())),
+      error: CLOCK_ERROR_ESTIMATE,
+      ssid: probe.ssid,
+      senderSequence: probe.sequence,
+      senderTimestamp: probe.timestamp,
+      senderError: probe.error,
+      senderTtl: 0,
+    };
   }
 }

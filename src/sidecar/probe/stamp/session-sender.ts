@@ -11,14 +11,14 @@
 import { isDeepStrictEqual } from "node:util";
 import type { ProbeSample } from "../../../beacon/quality/statistics.js";
 import { canonicalAddress } from "./udp-socket.js";
+import type { KernelTime } from "./kernel-clock.js";
 import { type ReplyResult, PeerSession } from "./peer-session.js";
 import type { ProbeClock, ProbeTimers } from "./probe-clock.js";
 import type { ProbeEndpoint, ProbeSettings, ProbeTarget } from "../probe-settings.js";
-import { wakeIntervalNs, StallDetector } from "./stall-detector.js";
 
 type SenderSettings = Pick<
   ProbeSettings,
-  "intervalMs" | "timeoutMs" | "spacingJitter" | "packetBytes" | "warmUpProbes"
+  "intervalMs" | "timeoutMs" | "spacingJitter" | "packetBytes" | "warmUpProbes" | "followUpMode"
 >;
 
 export interface SessionSenderDeps {
@@ -26,18 +26,21 @@ export interface SessionSenderDeps {
   timers: ProbeTimers;
   /** Returns a random number in [0, 1). */
   random: () => number;
-  /** Hands a packet to the kernel at once. If it cannot, the probe is lost. */
-  send(packet: Uint8Array, to: ProbeTarget): void;
+  /** Hands a packet to the kernel at once, or loses it. Returns its departure if the socket has timestamps. */
+  send(packet: Uint8Array, to: ProbeTarget): KernelTime | undefined;
   onSample(target: ProbeTarget, sample: ProbeSample): void;
 }
 
-type RefusalReason = Extract<ReplyResult, { ok: false }>["reason"] | "unknown-peer";
+type RefusalReason = Extract<ReplyResult, { ok: false }>["reason"] | "bad-residence" | "unknown-peer";
 
 export interface SenderCounters {
   sent: number;
   /** How often a peer was skipped in a round, because its previous probe was still in flight. */
   skipped: number;
-  /** Counts the received packets that were not a valid reply to any probe, by reason. */
+  /**
+   * Counts the received packets that were not a valid reply to any probe, by reason. With `bad-residence` only the time
+   * is refused, and the probe counts as received.
+   */
   refused: Record<RefusalReason, number>;
 }
 
@@ -70,7 +73,6 @@ export class SessionSender {
     refused: { short: 0, long: 0, "bad-hmac": 0, malformed: 0, unmatched: 0, "bad-residence": 0, "unknown-peer": 0 },
   };
   private readonly targetStates = new Map<string, TargetState>();
-  private readonly stalls = new StallDetector();
   /**
    * `gridNs` advances by exactly one interval per round of probes. The next round starts at `roundNs`, which is
    * `gridNs` plus jitter.
@@ -142,20 +144,17 @@ export class SessionSender {
     return [...this.targetStates.values()].map((slot) => slot.session);
   }
 
-  /** Handles a datagram that was read at the monotonic time `receivedNs`. */
-  receive(bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint): void {
+  /** Handles a datagram that was read at the monotonic time `readNs`. */
+  receive(bytes: Uint8Array, from: ProbeEndpoint, readNs: bigint, arrival?: KernelTime): void {
     let reason: RefusalReason = "unknown-peer";
-    this.stalls.onWake(receivedNs);
     for (const slot of this.targetStates.values()) {
       const { session, address } = slot;
       if (address !== from.address || session.target.port !== from.port) continue;
-      const result = session.handleReply(
-        bytes,
-        receivedNs,
-        receivedNs < this.pausedUntilNs || this.stalls.mayHaveDelayed(session.sentNs, receivedNs),
-      );
+      const result = session.handleReply(bytes, { readNs, arrival, isSaturated: readNs < this.pausedUntilNs });
       if (result.ok) {
         slot.warmUpsLeft = 0;
+        if (result.isImpossible) this.counters.refused["bad-residence"] += 1;
+        if (result.sample === undefined) return;
         this.deps.onSample(session.target, result.sample);
         // The next probe leaves without rescheduling the timer, which fires before that probe's timeout anyway. The
         // timer is also kept after the round's last reply, because Node wakes up even for a cleared timer.
@@ -169,7 +168,6 @@ export class SessionSender {
 
   private wake(): void {
     const nowNs = this.deps.clock.monotonicNs();
-    this.stalls.onWake(nowNs);
     for (const slot of this.targetStates.values()) this.expireOverdueProbe(slot, nowNs);
     if (this.targetsLeftInRound.length === 0 && this.roundNs <= nowNs) this.beginRound(nowNs);
     // With many peers and a short interval, several probes leave at once, so that a round ends within half the
@@ -188,10 +186,8 @@ export class SessionSender {
     for (const { session, overdue } of this.targetStates.values()) {
       if (session.sentNs === undefined) continue;
       dueNs.push(overdue ? nowNs + msToNs(SOCKET_READ_GRACE_MS) : session.sentNs + msToNs(this.settings.timeoutMs));
-      dueNs.push(nowNs + wakeIntervalNs(nowNs - session.sentNs));
     }
     const delayNs = dueNs.reduce((first, next) => (next < first ? next : first)) - nowNs;
-    this.stalls.expectWake(nowNs, dueNs.length > 1 ? delayNs : undefined);
     this.cancelWake = this.deps.timers.after(Math.max(0, Number(delayNs) / 1e6), () => this.wake());
   }
 
@@ -252,9 +248,9 @@ export class SessionSender {
         continue;
       }
       const beforeNs = clock.monotonicNs();
-      this.deps.send(packet, slot.session.target);
+      const departure = this.deps.send(packet, slot.session.target);
       this.counters.sent += 1;
-      slot.session.recordSendTime(beforeNs, clock.monotonicNs());
+      slot.session.onSent(beforeNs, clock.monotonicNs(), departure);
       this.probesInGroup = (this.probesInGroup + 1) % MAX_PROBES_PER_GROUP;
       const isGroupFull = this.probesInGroup === 0;
       this.lastProbedTarget = isGroupFull ? undefined : slot;
@@ -274,7 +270,7 @@ export class SessionSender {
     let ssid: number;
     do ssid = 1 + Math.floor(this.deps.random() * 65_535);
     while (taken.has(ssid));
-    return new PeerSession(target, ssid, this.settings.packetBytes);
+    return new PeerSession(target, ssid, this.settings);
   }
 }
 

@@ -59,6 +59,12 @@ export const AUTHENTICATED: ModeLayout = {
   },
 };
 
+/**
+ * IBRL's follow-up uses must-be-zero bytes of authenticated packets, which the HMAC covers and other programs ignore.
+ * Probes and replies have the `mode`, and only replies the other fields.
+ */
+export const FOLLOW_UP = { mode: 4, senderSequence: 52, residenceNs: 56 };
+
 /** The HMAC-SHA-256 covers the six 16-byte blocks before this offset, and is truncated to 128 bits (RFC 8762, 4.4). */
 export const HMAC_OFFSET = 96;
 export const HMAC_BYTES = 16;

@@ -11,6 +11,7 @@ import { createHmac, timingSafeEqual } from "node:crypto";
 import { isScanPacket, MAX_SCAN_MTU } from "./scan-packet.js";
 import {
   AUTHENTICATED,
+  FOLLOW_UP,
   MAX_PACKET_BYTES,
   UNAUTHENTICATED,
   type ModeLayout,
@@ -25,6 +26,20 @@ import {
  */
 export const CLOCK_ERROR_ESTIMATE = 0x0bd2;
 
+/**
+ * A reflector learns from its kernel when a reply left only after sending it, so a later packet must tell that. A probe
+ * asks for it in the `next-reply`, or in an `extra-packet` right after its reply. A reflector that will comply repeats
+ * the request, and marks the extra packet as `only-follow-up`. The index is the value on the wire.
+ */
+const FOLLOW_UP_MODES = [undefined, "next-reply", "extra-packet", "only-follow-up"] as const;
+export type FollowUpMode = NonNullable<(typeof FOLLOW_UP_MODES)[number]>;
+
+/** How long an earlier probe was in the reflector's host, from the kernel's timestamp of its arrival to its reply's. */
+export interface FollowUp {
+  senderSequence: number;
+  residenceNs: bigint;
+}
+
 export interface SenderPacket {
   /** The 32-bit sequence number, which starts at 0 in each session. */
   sequence: number;
@@ -34,6 +49,8 @@ export interface SenderPacket {
   error: number;
   /** The session identifier, 1..65535. It is 0 if the peer does not use session identifiers. */
   ssid: number;
+  /** Absent in plain RFC 8762, and ignored without a key. */
+  followUpMode?: FollowUpMode | undefined;
 }
 
 export interface ReflectorPacket extends SenderPacket {
@@ -44,6 +61,7 @@ export interface ReflectorPacket extends SenderPacket {
   senderError: number;
   /** The TTL or hop limit with which the probe arrived. It is 0 if the reflector could not read it. */
   senderTtl: number;
+  followUp?: FollowUp | undefined;
 }
 
 export type PacketFault = "short" | "long" | "bad-hmac" | "malformed";
@@ -56,6 +74,7 @@ export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBy
   const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   const bytes = allocateZeroed(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
   writeCommonFields(toDataView(bytes), layout.sender, packet);
+  if (key !== undefined) writeFollowUp(toDataView(bytes), packet);
   return writeHmac(bytes, key);
 }
 
@@ -71,6 +90,7 @@ export function encodeReflectorPacket(packet: ReflectorPacket, received: Uint8Ar
   view.setBigUint64(at.senderTimestamp, packet.senderTimestamp);
   view.setUint16(at.senderError, packet.senderError);
   view.setUint8(at.senderTtl, packet.senderTtl);
+  if (key !== undefined) writeFollowUp(view, packet);
   return writeHmac(bytes, key);
 }
 
@@ -132,7 +152,9 @@ function decode<T extends SenderPacket>(
   const maxBytes = key !== undefined && isScanPacket(bytes) ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   if (bytes.length > maxBytes) return { ok: false, reason: "long" };
   if (key !== undefined && !verifyHmac(bytes, key)) return { ok: false, reason: "bad-hmac" };
-  const packet = read(toDataView(bytes), layout);
+  const view = toDataView(bytes);
+  const packet = read(view, layout);
+  if (key !== undefined) readFollowUp(view, packet);
   // RFC 4656 (4.1.2) calls a packet with a Multiplier of 0 corrupt.
   return (packet.error & 0xff) === 0 ? { ok: false, reason: "malformed" } : { ok: true, packet };
 }
@@ -151,6 +173,23 @@ function readCommonFields(view: DataView, at: SenderLayout): SenderPacket {
     error: view.getUint16(at.error),
     ssid: view.getUint16(at.ssid),
   };
+}
+
+type FollowUpFields = Pick<ReflectorPacket, "followUpMode" | "followUp">;
+
+function writeFollowUp(view: DataView, { followUpMode, followUp }: FollowUpFields): void {
+  view.setUint8(FOLLOW_UP.mode, FOLLOW_UP_MODES.indexOf(followUpMode));
+  if (followUp === undefined) return;
+  view.setUint32(FOLLOW_UP.senderSequence, followUp.senderSequence);
+  view.setBigUint64(FOLLOW_UP.residenceNs, followUp.residenceNs);
+}
+
+function readFollowUp(view: DataView, into: FollowUpFields): void {
+  const mode = FOLLOW_UP_MODES[view.getUint8(FOLLOW_UP.mode)];
+  if (mode === undefined) return;
+  into.followUpMode = mode;
+  const residenceNs = view.getBigUint64(FOLLOW_UP.residenceNs);
+  if (residenceNs > 0n) into.followUp = { senderSequence: view.getUint32(FOLLOW_UP.senderSequence), residenceNs };
 }
 
 /** Writes the HMAC (RFC 8762, 4.4) into the packet if there is a key, and returns the packet. */

@@ -1,11 +1,15 @@
 /**
  * Wraps a UDP socket for probing, whose sends reach the kernel synchronously. Node resolves even a numeric address in a
- * later callback, which would add to the measured time, so the socket has its own `lookup`.
+ * later callback, which would add to the measured time, so the socket has its own `lookup`. With the C library, the
+ * kernel also tells when each packet arrived and left (twin-sockets.ts).
  */
 import { createSocket, type Socket } from "node:dgram";
 import { once } from "node:events";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
 import { isIP, SocketAddress } from "node:net";
+import type { KernelTime } from "./kernel-clock.js";
+import type { Libc } from "./libc.js";
+import { TwinSockets } from "./twin-sockets.js";
 
 /** RFC 5357 (4.2.1) sends test packets with the largest hop limit, so that the receiver can count the hops. */
 const PROBE_TTL = 255;
@@ -18,33 +22,42 @@ export interface UdpSocketOptions {
   address: string;
   /** The port to bind to. With 0, the kernel chooses. */
   port: number;
-  onMessage: (bytes: Uint8Array, from: ProbeEndpoint, receivedNs: bigint) => void;
+  /** If this is absent, the socket has no timestamps from the kernel. */
+  libc?: Libc | undefined;
+  /** `readNs` is when this thread read the packet. `arrival` is undefined if the socket has no timestamps. */
+  onMessage: (bytes: Uint8Array, from: ProbeEndpoint, readNs: bigint, arrival?: KernelTime) => void;
 }
 
 export class UdpSocket {
-  private constructor(private readonly socket: Socket) {}
+  private constructor(
+    private readonly socket: Socket,
+    private readonly twins: TwinSockets | undefined,
+  ) {}
 
   /** Rejects with the system's error (EADDRINUSE, EACCES, EADDRNOTAVAIL) when it cannot bind. */
-  static async open({ address, port, onMessage }: UdpSocketOptions): Promise<UdpSocket> {
+  static async open({ address, port, libc, onMessage }: UdpSocketOptions): Promise<UdpSocket> {
     const family = familyOf(address);
     if (family === undefined) throw new TypeError("a numeric address is needed");
+    const twins = libc && TwinSockets.open(libc, { address, port }, PROBE_TTL);
     const socket = createSocket({
       type: family === "ipv4" ? "udp4" : "udp6",
       ipv6Only: family === "ipv6",
       lookup: (host, _options, done) => done(null, host, family === "ipv4" ? 4 : 6),
     });
     // The handler is registered before binding, and reads the clock before anything else is done with a packet.
-    socket.on("message", (bytes, from) => onMessage(bytes, from, process.hrtime.bigint()));
+    socket.on("message", (bytes, from) => onMessage(bytes, from, process.hrtime.bigint(), twins?.arrival()));
     const listening = once(socket, "listening");
-    socket.bind({ address, port, exclusive: true });
+    socket.bind({ ...(twins ? { fd: twins.receiver } : { address, port }), exclusive: true });
+    twins?.lockPort();
     await listening.catch((error: unknown) => {
+      twins?.close();
       socket.close();
       throw error;
     });
     socket.on("error", () => {}); // A send error loses one packet, and the socket stays usable.
     socket.setTTL(PROBE_TTL);
     if (port !== 0) socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
-    return new UdpSocket(socket);
+    return new UdpSocket(socket, twins);
   }
 
   get endpoint(): ProbeEndpoint {
@@ -52,16 +65,19 @@ export class UdpSocket {
     return { address, port };
   }
 
-  /** A packet that the system refuses is lost. */
-  send(bytes: Uint8Array, to: ProbeEndpoint): void {
+  /** Returns the packet's departure, or undefined if the socket has no timestamps. A refused packet is lost. */
+  send(bytes: Uint8Array, to: ProbeEndpoint): KernelTime | undefined {
     try {
+      if (this.twins !== undefined) return this.twins.send(bytes, to);
       this.socket.send(bytes, to.port, to.address);
     } catch {
       // Node throws for an invalid destination, such as port 0, and for a closed socket.
     }
+    return undefined;
   }
 
   close(): Promise<void> {
+    this.twins?.close();
     return new Promise((resolve) => this.socket.close(resolve));
   }
 }
@@ -96,13 +112,14 @@ export async function openSourceSocket(
   { source, sourcePorts = { first: 0, last: 0 } }: Pick<ProbeSettings, "source" | "sourcePorts">,
   family: AddressFamily,
   onMessage: UdpSocketOptions["onMessage"],
+  libc?: Libc,
 ): Promise<UdpSocket> {
   const address = source[family] ?? ANY_ADDRESS[family];
   const count = sourcePorts.last - sourcePorts.first + 1;
   const start = Math.floor(Math.random() * count);
   for (let tried = 1; ; tried += 1) {
     try {
-      return await UdpSocket.open({ address, port: sourcePorts.first + ((start + tried) % count), onMessage });
+      return await UdpSocket.open({ address, port: sourcePorts.first + ((start + tried) % count), libc, onMessage });
     } catch (error) {
       if (tried === count || (error as NodeJS.ErrnoException).code !== "EADDRINUSE") throw error;
     }

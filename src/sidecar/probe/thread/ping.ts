@@ -87,7 +87,13 @@ export async function ping(
     if (counted >= count || (!isAnswered && counted >= giveUpAfter)) finish();
   };
 
-  const settings = { ...DEFAULT_PROBE_SETTINGS, listen: [], spacingJitter: 0, ...probing };
+  const settings: ProbeSettings = {
+    ...DEFAULT_PROBE_SETTINGS,
+    listen: [],
+    spacingJitter: 0,
+    followUpMode: "extra-packet",
+    ...probing,
+  };
   if (warmUpProbes > 0) {
     unreachableCheck = unreachableReason(options, timeoutMs, signal);
     // If the system reports the target as unreachable, the run ends without waiting for the warm-up probes.
@@ -121,7 +127,8 @@ export function summarizePing(
 ): Pick<PingResult, "summary" | "maxUs" | "unreachable"> {
   const summary = summarizeProbes(samples, window);
   const maxUs = samples.reduce(
-    (max, sample) => (sample.outcome === "received" ? Math.max(max, sample.rttUs) : max),
+    (max, sample) =>
+      sample.outcome === "received" && sample.isExact === summary.isExact ? Math.max(max, sample.rttUs) : max,
     -1,
   );
   return {

@@ -13,11 +13,18 @@ import { type ScanFigures, scanNow } from "../scan/on-demand-scan.js";
 import type { ScanTarget } from "../scan/scan-network.js";
 import { Scanner } from "../scan/scanner.js";
 import { StampNetwork } from "../scan/stamp-network.js";
-import { type AddressFamily, familyOf, UdpSocket, openSourceSocket } from "../stamp/udp-socket.js";
+import {
+  type AddressFamily,
+  familyOf,
+  UdpSocket,
+  type UdpSocketOptions,
+  openSourceSocket,
+} from "../stamp/udp-socket.js";
 import { systemTimers, SystemProbeClock } from "../stamp/probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ProbeSettings, ProbeTarget } from "../probe-settings.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
-import { Reflector } from "../stamp/reflector.js";
+import { loadLibc } from "../stamp/libc.js";
+import { type Answer, Reflector } from "../stamp/reflector.js";
 import { SessionSender } from "../stamp/session-sender.js";
 
 const FIRST_REPORT_DELAY_MS = 1_000;
@@ -50,6 +57,7 @@ export class ProbeEngine {
   /** The error from the last `setPeers`, if it could not open the socket of an address family. */
   openError: Error | undefined;
   private readonly clock = new SystemProbeClock();
+  private readonly libc = loadLibc();
   private readonly sender: SessionSender;
   private readonly reflector: Reflector;
   private readonly scanNetwork: StampNetwork;
@@ -196,6 +204,7 @@ export class ProbeEngine {
       incoming: reflector.incoming(),
       sender: sender.counters,
       reflector: reflector.counters,
+      hostDelaysUs: reflector.hostDelaysUs.splice(0),
       callers,
       receiving: reflector.receiving(),
       scans: omitUndefined({ error: this.scanError, ...this.scanNetwork.sent }),
@@ -208,11 +217,12 @@ export class ProbeEngine {
     const socket: UdpSocket = await UdpSocket.open({
       address,
       port,
-      onMessage: (bytes, from, receivedNs) => {
-        const result = this.reflector.reflect(bytes, from, receivedNs);
+      libc: this.libc,
+      onMessage: (bytes, from, readNs, arrival) => {
+        const result = this.reflector.reflect(bytes, from, readNs, arrival);
         if (!result.ok) return;
-        if (result.delayMs === undefined) socket.send(result.reply, from);
-        else setTimeout(() => socket.send(result.reply, from), result.delayMs).unref();
+        if (result.delayMs === undefined) sendAnswer(socket, result, from);
+        else setTimeout(() => sendAnswer(socket, result, from), result.delayMs).unref();
       },
     }).catch(async (error: unknown) => {
       await this.stop();
@@ -238,9 +248,10 @@ export class ProbeEngine {
   }
 
   private openRegularSocket(family: AddressFamily): Promise<UdpSocket> {
-    return openSourceSocket(this.settings, family, (bytes, from, receivedNs) => {
-      if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, receivedNs);
-    });
+    const onMessage: UdpSocketOptions["onMessage"] = (bytes, from, readNs, arrival) => {
+      if (!this.scanNetwork.receive(bytes)) this.sender.receive(bytes, from, readNs, arrival);
+    };
+    return openSourceSocket(this.settings, family, onMessage, this.libc);
   }
 
   private regularSocket({ id, address }: Pick<ProbeTarget, "id" | "address">): UdpSocket | undefined {
@@ -315,6 +326,12 @@ export class ProbeEngine {
       if (this.running) this.scheduleReport(startedMs);
     });
   }
+}
+
+function sendAnswer(socket: UdpSocket, { reply, onSent }: Answer, to: ProbeEndpoint): void {
+  const departure = socket.send(reply, to);
+  const followUp = onSent?.(departure);
+  if (followUp !== undefined) socket.send(followUp, to);
 }
 
 function createProbeWindow({ reflector }: ProbeTarget, windowMs: number): ProbeWindow {

@@ -22,7 +22,7 @@ const flush = (): void => {
   if (batch.length > 0) post({ type: "samples", samples: batch.splice(0) });
 };
 
-// The thread gets priority, because a probe that waits for the CPU looks like a slow network.
+// The thread gets priority, because a reply that waits for the CPU can miss its timeout.
 raiseThreadPriority();
 
 const { settings, ...peers } = workerData as WorkerStart;

@@ -67,7 +67,7 @@ describe("probeHeaderLine and probeLine", () => {
       "seq=1  no answer",
       "seq=1  answered too late, out of order",
       "seq=0  duplicate answer",
-      "seq=2  answered, but not measured: this computer was too busy",
+      "seq=2  answered, but without a usable time",
     ]);
   });
 });
@@ -84,7 +84,20 @@ describe("probeSummary", () => {
       "rtt     min 0.100  p50 0.100  p95 0.300  p99 0.300  max 0.300 ms",
       "jitter  0.013 ms (RFC 3550)",
       "pdv     p95 0.200  p99 0.200 ms over the minimum (RFC 5481)",
+      "timing  inexact: it can include a wait for a CPU",
     ]);
+  });
+
+  test("says that the times are exact, and keeps an inexact one out of their jitter", () => {
+    const exact = [11, 27].map((rttUs, at): ProbeSample => ({ ...received(at + 1, rttUs), ...{ isExact: true } }));
+    expect(probeSummary(target, findings([received(0, 900), ...exact], { maxUs: 27 })).split("\n")).toEqual(
+      expect.arrayContaining([
+        "probes  3 sent, 3 received, 0.00% lost",
+        "rtt     min 0.011  p50 0.011  p95 0.027  p99 0.027  max 0.027 ms",
+        "jitter  0.001 ms (RFC 3550)",
+        "timing  exact, by the kernels of both hosts",
+      ]),
+    );
   });
 
   test("omits unknown values and gives no loss direction for a stateless reflector", () => {

@@ -36,7 +36,7 @@ function bench(targets: ProbeTarget[], settings: Partial<typeof DEFAULT_PROBE_SE
       send: (bytes, to) => {
         clock.block(sending.ms);
         sent.push({ bytes, to, atMs: Number(clock.monotonicNs()) / 1e6 });
-        return true;
+        return undefined;
       },
       onSample: ({ id }, sample) => samples.push({ id, ...sample }),
     },
@@ -106,30 +106,29 @@ describe("SessionSender", () => {
     ]);
   });
 
-  test("refuses a reply whose residence time is negative or longer than the round trip", () => {
+  test.each([1n << 30n, -(1n << 20n)])("refuses the impossible residence time %s, but counts the reply", (lie) => {
     const { clock, sent, samples, sender, receive } = bench([peer]);
     clock.advance(110);
     const probe = decodeSenderPacket(last(sent).bytes);
     if (!probe.ok) throw new Error(probe.reason);
     clock.advance(1);
-    for (const lie of [1n << 30n, -(1n << 20n)]) {
-      receive(
-        encodeReflectorPacket(
-          {
-            ...probe.packet,
-            timestamp: probe.packet.timestamp + lie,
-            receiveTimestamp: probe.packet.timestamp,
-            senderSequence: 0,
-            senderTimestamp: probe.packet.timestamp,
-            senderError: probe.packet.error,
-            senderTtl: 0,
-          },
-          last(sent).bytes,
-        ),
-      );
-    }
-    expect(samples).toEqual([]);
-    expect(sender.counters.refused["bad-residence"]).toBe(2);
+    receive(
+      encodeReflectorPacket(
+        {
+          ...probe.packet,
+          timestamp: probe.packet.timestamp + lie,
+          receiveTimestamp: probe.packet.timestamp,
+          senderSequence: 0,
+          senderTimestamp: probe.packet.timestamp,
+          senderError: probe.packet.error,
+          senderTtl: 0,
+        },
+        last(sent).bytes,
+      ),
+    );
+    clock.advance(1_200);
+    expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0 }]);
+    expect(sender.counters.refused["bad-residence"]).toBe(1);
   });
 
   test("keeps one probe in flight per peer, and counts it as lost at its timeout", () => {
@@ -214,19 +213,6 @@ describe("SessionSender", () => {
     expect(samples).toMatchObject([{ outcome: "received" }]);
   });
 
-  test("discards a sample that was taken while the thread was busy", () => {
-    const { clock, sent, samples, reply, receive } = bench([peer]);
-    clock.advance(110);
-    const answer = reply(last(sent));
-    clock.block(40);
-    receive(answer);
-    expect(samples).toMatchObject([{ outcome: "discarded", sequence: 0, reflectorSequence: 0 }]);
-    clock.advance(1000);
-    clock.advance(30);
-    receive(reply(last(sent)));
-    expect(last(samples)).toMatchObject({ outcome: "received", sequence: 1 });
-  });
-
   test("discards a reply that waited through a stall, and does not count it as lost", () => {
     const { clock, sent, samples, reply, receive } = bench([peer]);
     clock.advance(110);
@@ -288,15 +274,6 @@ describe("SessionSender", () => {
     expect(last(samples)).toMatchObject({ outcome: "discarded", sequence: probe.packet.sequence });
   });
 
-  test("keeps a sample if the stall ended before the reply arrived", () => {
-    const { clock, sent, samples, reply, receive } = bench([peer]);
-    clock.advance(110);
-    clock.block(40);
-    clock.advance(10);
-    receive(reply(last(sent)));
-    expect(samples).toMatchObject([{ outcome: "received", sequence: 0 }]);
-  });
-
   const four = ["a", "b", "c", "d"].map((id, index): ProbeTarget => ({
     id,
     address: `192.0.2.${index + 1}`,
@@ -330,16 +307,6 @@ describe("SessionSender", () => {
     expect(sent).toHaveLength(3);
     receive(reply(third), third.to);
     expect(new Set(sent.map(({ to }) => to.address)).size).toBe(4);
-  });
-
-  test("discards only the probe in flight during a stall, and not the next one", () => {
-    const { clock, sent, samples, reply, receive } = bench(four);
-    const answer = reply(last(sent));
-    clock.block(40);
-    receive(answer, last(sent).to);
-    clock.block(0.3);
-    receive(reply(last(sent)), last(sent).to);
-    expect(samples.map(({ outcome }) => outcome)).toEqual(["discarded", "received"]);
   });
 
   test("probes 64 peers in each interval of 50 ms", () => {

@@ -30,10 +30,10 @@ function probing(targets: readonly ProbeTarget[], dead = new Set<string>()) {
     timers: clock,
     random: seededRandom(1),
     send: (packet, to) => {
-      if (dead.has(to.address)) return true;
+      if (dead.has(to.address)) return undefined;
       const answer = reflector.reflect(packet, { address: "192.0.2.100", port: 5_000 }, clock.monotonicNs());
       if (answer.ok) clock.after(2, () => sender.receive(answer.reply, to, clock.monotonicNs()));
-      return true;
+      return undefined;
     },
     onSample: ({ id }, sample) => history.add([{ id, sample }]),
   });
