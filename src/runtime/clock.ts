@@ -55,3 +55,16 @@ export function clockStepDetector(clock: Pick<Clock, "nowMs" | "monoMs">): () =>
     return Math.abs(offsetMs - previousOffsetMs) > DEFAULT_SKEW_MS;
   };
 }
+
+/**
+ * Runs the function after the timeout, and after the event loop has read its sockets once more. A thread that has waited
+ * for a CPU would otherwise run the timer first. Returns the function that cancels it.
+ */
+export function onTimeout(timeoutMs: number, run: () => void): () => void {
+  let immediate: NodeJS.Immediate | undefined;
+  const timer = setTimeout(() => (immediate = setImmediate(run)), timeoutMs);
+  return () => {
+    clearTimeout(timer);
+    clearImmediate(immediate);
+  };
+}

@@ -5,6 +5,7 @@
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
 import type { TcpFailure } from "../../beacon/records/codecs/link-codec.js";
+import { onTimeout } from "../../runtime/clock.js";
 
 /** `hung` means that the network works: the peer's kernel has acknowledged the FIN, but its agent does not respond. */
 export type TcpResult = "connected" | "hung" | "unknown" | TcpFailure;
@@ -19,8 +20,6 @@ export interface TcpTestOptions {
 
 /** The timeout allows for one retransmitted SYN, which the kernel sends after a second. */
 const DEFAULT_TIMEOUT_MS = 1_500;
-/** This extra wait after a timeout lets the event loop read its sockets, because after a stall it runs timers first. */
-const SOCKET_READ_GRACE_MS = 2;
 /** Linux reports a firewall's "administratively prohibited" as EHOSTUNREACH on IPv4, and as EACCES on IPv6. */
 const RESULT_BY_CONNECT_ERROR: Readonly<Record<string, TcpResult>> = {
   ECONNREFUSED: "refused",
@@ -75,10 +74,4 @@ async function whyNotClosed(family: string | undefined, localPort: number, port:
   const [local, remote] = [localPort, port].map((number) => number.toString(16).toUpperCase().padStart(4, "0"));
   const [, state = ""] = new RegExp(`:${local} [0-9A-F]+:${remote} (\\w\\w) `).exec(table) ?? [];
   return RESULT_BY_SOCKET_STATE[state] ?? "unknown";
-}
-
-/** Returns the function that cancels the timeout. A plain timer costs less than a sleep with an AbortSignal. */
-export function onTimeout(timeoutMs: number, run: () => void): () => void {
-  let timer = setTimeout(() => (timer = setTimeout(run, SOCKET_READ_GRACE_MS)), timeoutMs);
-  return () => clearTimeout(timer);
 }

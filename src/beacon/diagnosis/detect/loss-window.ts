@@ -140,6 +140,11 @@ export class InterruptionFilter {
     this.#lostAtMs = [];
     return counted.length;
   }
+
+  /** Forgets the losses since the last reply that have another explanation than the network. */
+  forget(isExplained: (atMs: number) => boolean): void {
+    this.#lostAtMs = this.#lostAtMs.filter((atMs) => !isExplained(atMs));
+  }
 }
 
 export function lossRatioOf({ sent, lost }: LossCounts): number {

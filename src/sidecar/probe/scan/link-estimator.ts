@@ -30,6 +30,7 @@ import {
 import type { FaultCode, LinkFault } from "../../../beacon/records/record.js";
 import { Comparison } from "./comparison.js";
 import { PacketSizes } from "./packet-sizes.js";
+import { PeerStalls } from "./peer-stalls.js";
 import { RateLimitGuard } from "./rate-limit-guard.js";
 import { Run } from "./run.js";
 import type { Handshake } from "./scan-network.js";
@@ -87,6 +88,7 @@ export class LinkEstimator {
   readonly found = new Set<FaultCode>();
   readonly sizes = new PacketSizes();
   readonly guard = new RateLimitGuard();
+  readonly peerStalls = new PeerStalls();
   /** The result of the last `judge`. */
   faults: readonly LinkFault[] = [];
   /** The usual loss of the node's links (`usualLossOf`), which the owner keeps up to date. */
@@ -94,8 +96,8 @@ export class LinkEstimator {
   readonly #streams = { regular: new InterruptionFilter(this.counts), scan: new InterruptionFilter(this.counts) };
   readonly #paths = new Comparison();
   readonly #runs = { probes: new Run(), regular: new Run(), flows: new Run(), handshakes: new Run() };
-  /** The scan's failures wait here for the next reply, and are dropped if the peer has fallen silent instead. */
-  #unconfirmed: (() => void)[] = [];
+  /** The scan's failures wait here for the next reply, and are dropped if the peer was silent or stalled instead. */
+  #unconfirmed: { atMs: number; count: () => void }[] = [];
   /** A probe that was sent during a silence can time out after it. */
   #silentUntilMs = 0;
   #regularLostSinceReply = MIN_INTERRUPTION_PROBES;
@@ -203,6 +205,18 @@ export class LinkEstimator {
     count();
   }
 
+  /**
+   * Takes back the losses that a stall of the peer's sidecar explains. Call it before counting the reply that shows
+   * the stall, whose probe was sent at `sentAtMs`.
+   */
+  onPeerStall(sentAtMs: number, nowMs: number): void {
+    this.peerStalls.add(sentAtMs, nowMs);
+    this.#streams.regular.forget(this.peerStalls.includes);
+    this.guard.forget(this.peerStalls.includes);
+    // The peer has not banned this node, even if it fell silent at the fast pace.
+    if (this.isSilent) this.#repliedAtMs.fast = -Infinity;
+  }
+
   /** Notes that the regular probes have moved to another flow. */
   onNewRegularFlow(): void {
     this.#runs.regular.failed = MIN_INTERRUPTION_PROBES;
@@ -237,7 +251,7 @@ export class LinkEstimator {
 
   #confirm(hasFailed: boolean, isFast: boolean, atMs: number, count: () => void): void {
     if (hasFailed) {
-      if (!this.isSilent && atMs >= this.#silentUntilMs) this.#unconfirmed.push(count);
+      if (!this.isSilent && atMs >= this.#silentUntilMs) this.#unconfirmed.push({ atMs, count });
       return;
     }
     const replied = this.#repliedAtMs;
@@ -252,7 +266,7 @@ export class LinkEstimator {
     replied.any = atMs;
     if (isFast && !this.isRegularFlowDown) replied.fast = atMs;
     this.#regularLostSinceReply = 0;
-    for (const earlier of this.#unconfirmed.splice(0)) earlier();
+    for (const earlier of this.#unconfirmed.splice(0)) if (!this.peerStalls.includes(earlier.atMs)) earlier.count();
     count();
   }
 

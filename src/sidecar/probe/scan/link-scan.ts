@@ -235,7 +235,10 @@ export class LinkScan {
   async #send(probe: ScanProbe): Promise<boolean | undefined> {
     const request = this.#request;
     const askRounds = request !== undefined && request.probesLeft-- > 0 ? request.rounds : undefined;
-    const hasReply = await this.deps.network.probe(this.target, { askRounds, ...probe });
+    const { clock, network } = this.deps;
+    const sentAtMs = clock.nowMs();
+    const onStall = (): void => this.estimator.onPeerStall(sentAtMs, clock.nowMs());
+    const hasReply = await network.probe(this.target, { askRounds, onStall, ...probe });
     if (hasReply === true && request !== undefined) request.probesLeft = 0;
     return hasReply;
   }

@@ -10,6 +10,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { LinkScan } from "./link-scan.js";
 import type { PacketSizes } from "./packet-sizes.js";
+import type { PeerStalls } from "./peer-stalls.js";
 import type { Handshake, ScanFlow, ScanNetwork, ScanTarget } from "./scan-network.js";
 
 export interface ScanFigures {
@@ -77,7 +78,7 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   const scan = new LinkScan(target, { ...deps, network: tally, onResult: (error) => (failure ??= error) });
   const { estimator } = scan;
   const probeRegularFlow = async (atMs: number): Promise<void> => {
-    const isAnswered = await tally.probe(target, {});
+    const isAnswered = await tally.probe(target, { onStall: () => estimator.onPeerStall(atMs, clock.nowMs()) });
     if (isAnswered !== undefined) estimator.add({ kind: "regular", isLost: !isAnswered, isFast: false, atMs });
     estimator.judge(false);
   };
@@ -93,7 +94,11 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   await Promise.all(steps);
   scan.close();
   if (failure !== undefined) throw failure;
-  return omitUndefined({ mtu: target.mtu, tcpPort: target.gossip?.port, ...judge(scan, tally.figures()) });
+  return omitUndefined({
+    mtu: target.mtu,
+    tcpPort: target.gossip?.port,
+    ...judge(scan, tally.figures(estimator.peerStalls)),
+  });
 }
 
 /** A test that the estimator has not decided yet has no result. */
@@ -125,17 +130,16 @@ function largePacketFigures({ fault, lossRatio, isInDoubt, passingBytes }: Packe
 
 /** Passes all operations on to a network, and counts and times the small probes. */
 class ProbeTally implements ScanNetwork {
-  readonly #rttsUs: number[] = [];
-  readonly #isAnsweredByFlow = new Map<ScanFlow, boolean>();
-  #sent = 0;
+  /** `rttUs` is undefined for a lost probe. */
+  readonly #probes: { atMs: number; flow: ScanFlow | undefined; rttUs: number | undefined }[] = [];
 
   constructor(
     private readonly network: ScanNetwork,
-    private readonly clock: Pick<Clock, "monoMs">,
+    private readonly clock: Pick<Clock, "monoMs" | "nowMs">,
   ) {}
 
   get hasReply(): boolean {
-    return this.#rttsUs.length > 0;
+    return this.#probes.some(({ rttUs }) => rttUs !== undefined);
   }
 
   openFlow: ScanNetwork["openFlow"] = (target) => this.network.openFlow(target);
@@ -143,23 +147,25 @@ class ProbeTally implements ScanNetwork {
   replaceRegularPort: ScanNetwork["replaceRegularPort"] = (target) => this.network.replaceRegularPort(target);
 
   probe: ScanNetwork["probe"] = async (target, probe) => {
-    const startMs = this.clock.monoMs();
+    const [atMs, startMs] = [this.clock.nowMs(), this.clock.monoMs()];
     const isAnswered = await this.network.probe(target, probe);
     const { flow, bytes } = probe;
     if (isAnswered === undefined || bytes !== undefined) return isAnswered;
-    this.#sent += 1;
-    if (isAnswered) this.#rttsUs.push((this.clock.monoMs() - startMs) * 1_000);
-    if (flow !== undefined) this.#isAnsweredByFlow.set(flow, isAnswered || this.#isAnsweredByFlow.get(flow) === true);
+    this.#probes.push({ atMs, flow, rttUs: isAnswered ? (this.clock.monoMs() - startMs) * 1_000 : undefined });
     return isAnswered;
   };
 
-  figures() {
+  /** Leaves out the losses that a stall of the peer's sidecar explains. */
+  figures(stalls: PeerStalls) {
+    const counted = this.#probes.filter(({ atMs, rttUs }) => rttUs !== undefined || !stalls.includes(atMs));
+    const answered = counted.filter(({ rttUs }) => rttUs !== undefined);
+    const countFlows = (probes: typeof counted): number => new Set(probes.flatMap(({ flow }) => flow ?? [])).size;
     return {
-      sent: this.#sent,
-      lost: this.#sent - this.#rttsUs.length,
-      newFlows: this.#isAnsweredByFlow.size,
-      answeredNewFlows: [...this.#isAnsweredByFlow.values()].filter(Boolean).length,
-      rttUs: median(this.#rttsUs),
+      sent: counted.length,
+      lost: counted.length - answered.length,
+      newFlows: countFlows(counted),
+      answeredNewFlows: countFlows(answered),
+      rttUs: median(answered.map(({ rttUs }) => rttUs)),
     };
   }
 }

@@ -35,7 +35,7 @@ export class RateLimitGuard {
   /** The owner sets this while an earlier scan's bad path may still exist. */
   expectsBadPath = false;
   #pause: Pause | undefined;
-  #losses: { number: number; isFast: boolean }[] = [];
+  #losses: { number: number; isFast: boolean; atMs: number }[] = [];
   #probes = 0;
   #excusedBursts = 0;
   #confirmedUntilMs = 0;
@@ -57,11 +57,18 @@ export class RateLimitGuard {
     if (!isLost) return false;
     this.#losses = this.#losses.filter(({ number }) => number > this.#probes - BURST_PROBES);
     const isBurst =
-      this.#losses.push({ number: this.#probes, isFast }) >= BURST_LOSSES[isKnownToLose ? "known" : "first"];
+      this.#losses.push({ number: this.#probes, isFast, atMs }) >= BURST_LOSSES[isKnownToLose ? "known" : "first"];
     const wasFast = this.#losses.some((loss) => loss.isFast);
     if (isBurst && atMs >= this.#confirmedUntilMs && (wasFast || !isKnownToLose))
       this.#pause = { countsFromMs: atMs + SETTLING_MS, score: 0, wasFast };
     return false;
+  }
+
+  /** Forgets the recent losses that have another explanation, and ends a pause that they helped to begin. */
+  forget(isExplained: (atMs: number) => boolean): void {
+    const left = this.#losses.filter(({ atMs }) => !isExplained(atMs));
+    if (left.length < this.#losses.length) this.#pause = undefined;
+    this.#losses = left;
   }
 
   /** Notes that the fast pace seems to have caused loss or silence. */

@@ -43,6 +43,8 @@ export interface ScanProbe {
   bytes?: number | undefined;
   /** Asks the peer to scan the link from its side with this many rounds. */
   askRounds?: number | undefined;
+  /** Runs if the reply shows a stall of the peer's sidecar (peer-stalls.ts), even if it comes after the timeout. */
+  onStall?: (() => void) | undefined;
 }
 
 /**

@@ -156,6 +156,11 @@ export class Scanner {
     if (outcome === "lost" || estimator.doubt !== undefined) this.#judge(link);
   }
 
+  /** Notes that the regular probe from `sentAtMs` has waited for the peer's sidecar until now (peer-stalls.ts). */
+  onPeerStall(id: string, sentAtMs: number): void {
+    this.#links.get(id)?.scan.estimator.onPeerStall(sentAtMs, this.deps.clock.nowMs());
+  }
+
   /** Handles a peer's request that this node examine their link. The peer is not trusted to ask for little. */
   onScanRequest(id: string, rounds: number): void {
     const link = this.#links.get(id);

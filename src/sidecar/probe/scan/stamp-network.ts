@@ -2,10 +2,10 @@
  * Sends the probes of scans, and matches their replies. They are authenticated STAMP packets without a session
  * identifier, so the peer reflects them without a session (stamp/scan-packet.ts). Round trips are not timed.
  */
-import type { Clock } from "../../../runtime/clock.js";
-import { onTimeout, type TcpResult, testTcpPort } from "../../self/tcp-test.js";
+import { type Clock, onTimeout } from "../../../runtime/clock.js";
+import { type TcpResult, testTcpPort } from "../../self/tcp-test.js";
 import type { ProbeEndpoint, ProbeSettings } from "../probe-settings.js";
-import { ntpFromUnixNs } from "../stamp/ntp-time.js";
+import { ntpFromUnixNs, timestampDifferenceNs } from "../stamp/ntp-time.js";
 import {
   decodeDropCount,
   isScanPacket,
@@ -16,6 +16,7 @@ import {
 import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
 import { type AddressFamily, familyOf, type UdpSocket, openSourceSocket } from "../stamp/udp-socket.js";
+import { MIN_PEER_STALL_NS } from "./peer-stalls.js";
 import type { ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface StampNetworkDeps {
@@ -26,9 +27,12 @@ export interface StampNetworkDeps {
   replaceRegularPort(target: ScanTarget): Promise<void>;
 }
 
-interface PendingProbe {
+interface SentProbe extends Pick<ScanProbe, "onStall"> {
   target: ScanTarget;
   timestamp: bigint;
+}
+
+interface PendingProbe extends SentProbe {
   settle(isAnswered: boolean | undefined): void;
 }
 
@@ -44,6 +48,8 @@ interface SharedSocket {
 
 /** The combined size of the IP and UDP headers. */
 const HEADER_BYTES: Record<AddressFamily, number> = { ipv4: 28, ipv6: 48 };
+/** A late reply is recognised if its probe is among this many that have timed out last. */
+const MAX_OVERDUE_PROBES = 128;
 
 export class StampNetwork implements ScanNetwork {
   /** The number of scan probes sent so far, and their bytes including IP headers. */
@@ -51,6 +57,7 @@ export class StampNetwork implements ScanNetwork {
   readonly #newestSockets = new Map<AddressFamily, SharedSocket>();
   readonly #flows = new Map<ScanFlow, { shared: SharedSocket; socket: UdpSocket }>();
   readonly #pending = new Map<number, PendingProbe>();
+  readonly #overdue = new Map<number, SentProbe>();
   readonly #handshakes = new Set<AbortController>();
   /**
    * By HMAC key, each peer's last count of the probes that its own rate limit dropped. A probe is not lost if the count
@@ -104,7 +111,7 @@ export class StampNetwork implements ScanNetwork {
     return flow;
   }
 
-  probe(target: ScanTarget, { flow, bytes = 0, askRounds = 0 }: ScanProbe): Promise<boolean | undefined> {
+  probe(target: ScanTarget, { flow, bytes = 0, askRounds = 0, onStall }: ScanProbe): Promise<boolean | undefined> {
     const { clock, settings } = this.deps;
     const { shared, socket } = flow ? { ...this.#flows.get(flow) } : { socket: this.deps.regularSocket(target) };
     if (socket === undefined || clock.monoMs() < this.#pausedUntilMs) return Promise.resolve(undefined);
@@ -126,10 +133,13 @@ export class StampNetwork implements ScanNetwork {
         resolve(isAnswered);
       };
       const cancelTimeout = onTimeout(settings.timeoutMs, () => {
+        this.#overdue.set(number, { target, timestamp, onStall });
+        for (const oldest of this.#overdue.keys().take(Math.max(0, this.#overdue.size - MAX_OVERDUE_PROBES)))
+          this.#overdue.delete(oldest);
         const drops = this.#peerDropCounts.get(target.key);
         settle(drops === (dropsBefore ?? drops) ? false : undefined);
       });
-      this.#pending.set(number, { target, timestamp, settle });
+      this.#pending.set(number, { target, timestamp, onStall, settle });
     });
   }
 
@@ -137,12 +147,17 @@ export class StampNetwork implements ScanNetwork {
   receive(bytes: Uint8Array): boolean {
     if (!isScanPacket(bytes)) return false;
     const view = new DataView(bytes.buffer, bytes.byteOffset);
-    const pending = this.#pending.get(decodeScanProbeNumber(view.getUint32(AUTHENTICATED.reflector.senderSequence)));
-    const decoded = pending && decodeReflectorPacket(bytes, pending.target.key);
-    if (decoded?.ok !== true || decoded.packet.senderTimestamp !== pending?.timestamp) return false;
-    const drops = decodeDropCount(decoded.packet.sequence);
-    if (drops !== undefined) this.#peerDropCounts.set(pending.target.key, drops);
-    pending.settle(drops === undefined ? undefined : true);
+    const number = decodeScanProbeNumber(view.getUint32(AUTHENTICATED.reflector.senderSequence));
+    const pending = this.#pending.get(number);
+    const probe = pending ?? this.#overdue.get(number);
+    const decoded = probe && decodeReflectorPacket(bytes, probe.target.key);
+    if (decoded?.ok !== true || decoded.packet.senderTimestamp !== probe?.timestamp) return false;
+    const { sequence, timestamp, receiveTimestamp, error } = decoded.packet;
+    this.#overdue.delete(number);
+    if (timestampDifferenceNs(timestamp, receiveTimestamp, error) >= MIN_PEER_STALL_NS) probe.onStall?.();
+    const drops = decodeDropCount(sequence);
+    if (drops !== undefined) this.#peerDropCounts.set(probe.target.key, drops);
+    pending?.settle(drops === undefined ? undefined : true);
     return true;
   }
 

@@ -2,6 +2,7 @@
  * Provides the prober's time. Intervals come from the monotonic clock alone. The wall clock only labels them through a
  * stored offset (the anchor), so stepping the wall clock changes no round-trip time and no residence time.
  */
+import { onTimeout } from "../../../runtime/clock.js";
 
 export interface ProbeClock {
   /** Returns nanoseconds from an arbitrary start. The value never decreases. */
@@ -10,7 +11,7 @@ export interface ProbeClock {
   unixNsAt(monotonicNs: bigint): bigint;
 }
 
-/** Schedules timers that never fire early. `after` returns a function that cancels the timer. */
+/** Schedules timers that never fire early, and only after a read of the sockets. `after` returns a function that cancels the timer. */
 export interface ProbeTimers {
   after(delayMs: number, run: () => void): () => void;
 }
@@ -44,8 +45,7 @@ export class SystemProbeClock implements ProbeClock {
 export const systemTimers: ProbeTimers = {
   after(delayMs, run) {
     // Node counts whole milliseconds from the start of the current one, so a timer can fire up to 1 ms early.
-    const timer = setTimeout(run, Math.ceil(delayMs) + 1);
-    return () => clearTimeout(timer);
+    return onTimeout(Math.ceil(delayMs) + 1, run);
   },
 };
 

@@ -29,6 +29,8 @@ export interface SessionSenderDeps {
   /** Hands a packet to the kernel at once, or loses it. Returns its departure if the socket has timestamps. */
   send(packet: Uint8Array, to: ProbeTarget): KernelTime | undefined;
   onSample(target: ProbeTarget, sample: ProbeSample): void;
+  /** Tells, before a reply's sample, how long its probe from `sentAtMs` was in the peer's host. */
+  onResidence?(target: ProbeTarget, sentAtMs: number, residenceNs: bigint): void;
 }
 
 type RefusalReason = Extract<ReplyResult, { ok: false }>["reason"] | "bad-residence" | "unknown-peer";
@@ -154,6 +156,7 @@ export class SessionSender {
       if (result.ok) {
         slot.warmUpsLeft = 0;
         if (result.isImpossible) this.counters.refused["bad-residence"] += 1;
+        if (result.held) this.deps.onResidence?.(session.target, result.held.sentAtMs, result.held.residenceNs);
         if (result.sample === undefined) return;
         this.deps.onSample(session.target, result.sample);
         // The next probe leaves without rescheduling the timer, which fires before that probe's timeout anyway. The

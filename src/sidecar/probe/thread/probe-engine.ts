@@ -10,6 +10,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import { childController } from "../../../runtime/child-signal.js";
 import { systemClock, msUntilTick } from "../../../runtime/clock.js";
 import { type ScanFigures, scanNow } from "../scan/on-demand-scan.js";
+import { MIN_PEER_STALL_NS } from "../scan/peer-stalls.js";
 import type { ScanTarget } from "../scan/scan-network.js";
 import { Scanner } from "../scan/scanner.js";
 import { StampNetwork } from "../scan/stamp-network.js";
@@ -111,6 +112,9 @@ export class ProbeEngine {
       timers: systemTimers,
       random: Math.random,
       send: (packet, to) => this.regularSocket(to)?.send(packet, to),
+      onResidence: ({ id }, sentAtMs, residenceNs) => {
+        if (residenceNs >= MIN_PEER_STALL_NS) this.scanner.onPeerStall(id, sentAtMs);
+      },
       onSample: (target, sample) => {
         const windows = this.windows.get(target.id);
         windows?.window.add(sample);

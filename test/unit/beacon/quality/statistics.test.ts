@@ -145,6 +145,22 @@ describe("ProbeWindow", () => {
     );
   });
 
+  test.each([true, false])(
+    "keeps exact and inexact times out of one jitter, if the exact ones come last: %s",
+    (last) => {
+      const window = new ProbeWindow({ windowMs: 10_000, reflector: "stateless" });
+      const samples = series(Array.from({ length: 40 }, (_, at) => (at < 20 ? 900 + 400 * (at % 2) : 11)));
+      for (const sample of samples) {
+        const isExact = sample.sequence >= 20 === last;
+        window.add({ ...sample, ...(isExact && { isExact }) });
+        if (sample.sequence <= 20) continue;
+        const summary = window.summary(sample.sentAtMs);
+        expect(summary).toMatchObject({ received: 11, jitterUs: 0, rtt: { p99Us: 11 } });
+        expect(summary.isExact === true).toBe(last);
+      }
+    },
+  );
+
   test("holds at most 8,192 samples", () => {
     const window = new ProbeWindow({ windowMs: 1e9, reflector: "stateless" });
     for (const sample of series(Array.from({ length: 9_000 }, () => 5))) window.add(sample);

@@ -100,6 +100,25 @@ async function loopbackLink() {
   return { clock, reflector, asked, arrived, wire, network, steady, target, exchange, reflect };
 }
 
+describe("StampNetwork with a peer whose sidecar stalls", () => {
+  test.each([
+    [5, 0],
+    [1_500, 1],
+  ])("takes a late reply whose probe has waited %i ms for %i stalls", async (waitMs, expected) => {
+    const { clock, reflector, arrived, network, exchange } = await loopbackLink();
+    let stalls = 0;
+    reflector.setSenders([]);
+    expect(await exchange([{ onStall: () => (stalls += 1) }], TIMEOUT_MS)).toEqual([false]);
+    reflector.setSenders([{ id: "sender", address: LOOPBACK, key: KEY }]);
+    const arrivedNs = clock.monotonicNs();
+    clock.advance(waitMs);
+    const answer = reflector.reflect(arrived[0]!.bytes, arrived[0]!.from, clock.monotonicNs(), arrivedNs);
+    if (!answer.ok) throw new Error(answer.reason);
+    expect([network.receive(answer.reply), network.receive(answer.reply)]).toEqual([true, false]);
+    expect(stalls).toBe(expected);
+  });
+});
+
 /** The field for the rounds has 10 bits. */
 const MAX_REQUESTED_SCAN_ROUNDS = 1_023;
 
