@@ -68,7 +68,7 @@ async function measure({ rounds, probes }: { rounds: number; probes: number }, s
   }
 }
 
-/** Returns the round-trip times of a new session. Samples that were discarded after a stall are left out. */
+/** Returns the round-trip times of a new session. Replies without a time are left out. */
 async function probeWith(
   { prober, samples }: ProberBench,
   to: ProbeEndpoint,

@@ -1,7 +1,6 @@
 /**
  * Detects whether this process was stalled for more than a tenth of the last minute, because it was suspended, starved
- * of CPU or busy with one long task. Its measurements then say little about the network. stamp/stall-detector.ts
- * handles stalls that delay single packets.
+ * of CPU or busy with one long task. Its measurements then say little about the network.
  *
  * The monitor has no timer of its own. It samples the probing loop, which sleeps for about a second at a time. The
  * share of late wake-ups equals the share of stalled time, so each late sleep counts with its whole length.
