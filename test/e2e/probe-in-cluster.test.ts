@@ -117,6 +117,7 @@ test("probe: reaches a healthy node by name or address, with or without a port",
     loss: { ratio: 0 },
     rtt: { p50Ms: expect.any(Number) },
     jitter: { ms: expect.any(Number) },
+    exact: false, // The hook for packet faults switches the timestamps off.
     problem: null,
   });
 });
