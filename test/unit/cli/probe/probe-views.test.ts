@@ -89,7 +89,7 @@ describe("probeSummary", () => {
   });
 
   test("says that the times are exact, and keeps an inexact one out of their jitter", () => {
-    const exact = [11, 27].map((rttUs, at): ProbeSample => ({ ...received(at + 1, rttUs), ...{ isExact: true } }));
+    const exact = [11, 27].map((rttUs, at) => ({ ...received(at + 1, rttUs), isExact: true as const }));
     expect(probeSummary(target, findings([received(0, 900), ...exact], { maxUs: 27 })).split("\n")).toEqual(
       expect.arrayContaining([
         "probes  3 sent, 3 received, 0.00% lost",

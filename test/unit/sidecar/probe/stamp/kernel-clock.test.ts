@@ -11,7 +11,7 @@ function bench() {
   });
   clock.synchronize();
   /** Lets a packet arrive and `meanwhile` happen before it is read. Returns the error of its converted time. */
-  const errorNs = (meanwhile = (): unknown => {}): number | "unknown" => {
+  const errorNs = (meanwhile: () => unknown = () => {}): number | "unknown" => {
     const arrivedNs = (host.nowNs += 1_000n * MS);
     const stampNs = arrivedNs + host.offsetNs;
     host.nowNs += 30n * MS;
