@@ -285,7 +285,7 @@ step("a selected job leaves a client that loses packets, and is even again after
 
   // IBRL never takes out the only client of a datacenter, so the fault is in zone a.
   const faulty = lab.node(2);
-  await lab.space(faulty.index).lose(0.2);
+  await lab.space(faulty.index).loseIncoming(0.2);
   const sinceMs = Date.now();
   await eventually(async () => {
     const nodes = await nodesOfJob();
@@ -296,7 +296,7 @@ step("a selected job leaves a client that loses packets, and is even again after
 
   // The loss itself has failed requests until now.
   const firstCall = caller.outcomes().length;
-  await lab.space(faulty.index).lose(0);
+  await lab.space(faulty.index).loseIncoming(0);
   await eventually(async () => expect(await nodesOfJob()).toEqual(clients), { ...MINUTES, timeoutMs: TEN_MINUTES_MS });
   await sleep(ROUTES_SETTLE_MS);
   const moves = (await storedLedger(consul)).actions.filter(({ jobId }) => jobId === FOUR.name);

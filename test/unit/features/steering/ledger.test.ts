@@ -23,3 +23,35 @@ describe("encodeLedger", () => {
     expect(read.bytes).toBeLessThan(160_000);
   });
 });
+
+describe("the ledger's moves", () => {
+  const moveOf = (jobId: string) => ({
+    node: "node-3",
+    namespace: "shop",
+    jobId,
+    group: "web",
+    allocationId: `${jobId}-0`,
+    atMs: 1,
+    isStopped: true,
+  });
+  const planned = { goal: "spread", rankReason: "Its group was uneven." };
+  const stored = {
+    version: 1,
+    move: moveOf("evacuated"),
+    marked: [{ ...moveOf("cart"), ...planned }],
+    replacing: [{ ...moveOf("till"), ...planned }],
+  };
+  const ledger = parseLedger("ledger", Buffer.from(JSON.stringify(stored)));
+
+  test("are read from the three fields of release 0.15, whose evacuation has no goal", () => {
+    expect(ledger.moves).toMatchObject([
+      { jobId: "till", phase: "replacing", goal: "spread" },
+      { jobId: "evacuated", phase: "stopping", goal: "faulty", isOffFaultyNode: true },
+      { jobId: "cart", phase: "marked", goal: "spread" },
+    ]);
+  });
+
+  test("are written to the same fields, so that a leader of that release can finish them", () => {
+    expect(JSON.parse(encodeLedger(ledger))).toMatchObject(stored);
+  });
+});
