@@ -7,7 +7,8 @@ const allocation = json.object({
   id: json.at("ID", json.text),
   clientId: json.at("NodeID", json.text),
   createIndex: json.at("CreateIndex", json.count),
-  isLost: json.at("ClientStatus", json.equals("lost")),
+  /** A client that returns overwrites the status `lost` with `complete`, so only the scheduler's description lasts. */
+  isLost: json.at("DesiredDescription", json.equals("alloc is lost since its node is down")),
   isEvicted: json.at("DesiredStatus", json.equals("evict")),
   /** Nomad has made room for the allocation with this ID. */
   evictorId: json.at("PreemptedByAllocation", json.textOrAbsent),
