@@ -6,6 +6,7 @@ const ASCII_REPLACEMENTS: Record<string, string> = {
   "↔": "<>",
   "↑": "^",
   "↓": "v",
+  "≤": "<",
   "…": "~",
   "·": "-",
   µ: "u",

@@ -4,8 +4,8 @@ import { eastAsianWidth } from "get-east-asian-width";
 
 // This file replaces the npm package string-width, because loading that package would add 40 ms to every command.
 
-/** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← → ↔. */
-const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192\u2194]*$/;
+/** Matches text in which every character is one column wide: ASCII and the symbols µ · … ← → ↔ ≤. */
+const SINGLE_WIDTH_TEXT = /^[ -~\u00b5\u00b7\u2026\u2190\u2192\u2194\u2264]*$/;
 const EMOJI = /^\p{Emoji_Presentation}|^\p{Emoji}(\ufe0f|\u20e3|\p{Emoji_Modifier})|\u200d\p{Extended_Pictographic}/u;
 /** The last range has the vowels and final consonants of Hangul, which share a cell with the letter before them. */
 const ZERO_WIDTH = /[\p{Default_Ignorable_Code_Point}\p{Cc}\p{Cf}\p{Cs}\p{Mn}\p{Me}\u1160-\u11ff]/gu;

@@ -20,6 +20,7 @@ export default class ClusterRoute extends PlainCommand {
     "The command prints one line with the HOST:PORT of each live instance. " +
     "It omits instances on nodes that the policy excludes. " +
     "It also omits instances on nodes that were bad within the last 2 minutes, unless no other instance remains. " +
+    "Instances on nodes that are short of CPU come last. " +
     "While a policy's target is missing, an unknown link excludes no instance, unless the policy sets unknown.link to reject.\n\n" +
     "With --watch, it prints a new line whenever the order changes, and with --json also when asGoodAsFirst changes. " +
     "That line is empty if no instance remains. " +

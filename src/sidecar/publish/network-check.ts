@@ -108,11 +108,15 @@ function linkText(trouble: LinkIssue): string {
   return `${linkNameText(trouble)}, ${linkIssueText(trouble)}`;
 }
 
-/** Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. */
+/**
+ * Applies a deadband to latency and loss. A drop of the loss to zero always counts as a change. So does a drop of the
+ * latency to a fifth, as when the peers get kernel timestamps. Neither can flap, because a rise must leave the deadband.
+ */
 function hasLatencyOrLossChanged(before: NetworkCheck["figures"], now: NetworkCheck["figures"]): boolean {
   if (before === undefined || now === undefined) return before !== now;
   return (
     Math.abs(now.latencyUs - before.latencyUs) > Math.max(500, before.latencyUs * 0.2) ||
+    now.latencyUs < before.latencyUs / 5 ||
     Math.abs(now.lossRatio - before.lossRatio) > Math.max(0.005, before.lossRatio * 0.25) ||
     (now.lossRatio === 0 && before.lossRatio > 0)
   );

@@ -87,6 +87,12 @@ describe("networkCheck", () => {
     expect(networkCheck(GOOD, beacon(400), shown).output).toContain("packet loss 0 %");
   });
 
+  test("follows a drop of the latency to microseconds, and then keeps it although it varies", () => {
+    const shown = networkCheck(GOOD, beacon(11), networkCheck(GOOD, beacon(400)));
+    expect(shown.output).toContain("Latency 0.01 ms");
+    for (const us of [4, 60, 480]) expect(networkCheck(GOOD, beacon(us), shown)).toBe(shown);
+  });
+
   test("lists four bad links and counts the rest, and names each link by its other node", () => {
     const outgoing = { ...lossy(0.3), from: { name: "a" }, to: { name: "f" } } as LinkIssue;
     const troubles = [...["e", "d", "c", "b"].map((peer) => lossy(0.3, peer)), outgoing];
