@@ -100,7 +100,7 @@ export const LONG_SUITES = [
     purpose:
       "Updates four hosts from the last release, lets one sidecar run only 40 % of the time, and adds a millisecond to a host's links.",
     needs: ["root"],
-    minutes: 9,
+    minutes: 6,
     tests: long("host-delay"),
   },
   {

@@ -100,10 +100,9 @@ function timedLink({ a, b, rtt, jitterUs, isExact, fiveMinutes, fromA, fromB }: 
   const minimums = [fromA?.report, fromB?.report].flatMap((report) =>
     report?.rtt !== undefined && report.received >= MIN_SAMPLES ? report.rtt.minUs : [],
   );
-  const minUs = minimums.length > 0 ? Math.max(...minimums) : undefined;
-  return [
-    { a: a.name, b: b.name, rttUs: rtt.p50Us, minUs, jitterUs, isExact: (isExact && fiveMinutes?.isExact) === true },
-  ];
+  const [lowerMinUs, minUs = lowerMinUs] = minimums.sort((x, y) => x - y);
+  const times = { rttUs: rtt.p50Us, minUs, lowerMinUs, jitterUs };
+  return [{ a: a.name, b: b.name, ...times, isExact: (isExact && fiveMinutes?.isExact) === true }];
 }
 
 /**

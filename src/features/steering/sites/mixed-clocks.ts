@@ -11,12 +11,14 @@ export interface TimedLink {
   rttUs: number;
   /** The minimum round trip, which busy CPUs hardly disturb. It is undefined while the link has few samples. */
   minUs: number | undefined;
+  /** The lower of the two ends' minimums, while `minUs` is the higher one. */
+  lowerMinUs?: number | undefined;
   jitterUs?: number | undefined;
   isExact?: boolean;
 }
 
 /** The hosts' own work adds about this much to an inexact minimum, and is never taken for more than `max`. */
-const OVERHEAD_US = { typical: 200, max: 500 };
+const OVERHEAD_US = { typical: 100, max: 500 };
 /** Busy CPUs explain at most this much of an inexact median or jitter. The rest is the network's. */
 const MAX_WAIT_US = 10_000;
 const MAX_JITTER_OF_WAITS_US = 1_500;
@@ -60,8 +62,9 @@ function overheadOf(links: readonly TimedLink[], zones: ReadonlyMap<string, stri
   return Math.min(OVERHEAD_US.max, Math.max(0, median(differencesUs) ?? OVERHEAD_US.typical));
 }
 
-function lowestUs({ minUs, rttUs }: TimedLink): number {
-  return Math.min(minUs ?? rttUs, rttUs);
+/** If only one end has timestamps, the ends' minimums differ, and the lower one has less overhead. */
+function lowestUs({ rttUs, minUs = rttUs, lowerMinUs = minUs, isExact }: TimedLink): number {
+  return Math.min(rttUs, isExact ? minUs : Math.max(lowerMinUs, minUs - OVERHEAD_US.max));
 }
 
 function fastestUs(links: readonly TimedLink[]): number {

@@ -6,10 +6,11 @@ const POLICIES = {
   near: JSON.parse(Buffer.from(nearPolicy(NAME, { service: "db" })).toString()) as object,
   steady: { version: 2, name: NAME, scoring: { latency_weight: 1, jitter_weight: 1 } },
 };
-/** What each end without timestamps adds to a link's values. */
+/** What the sender and the reflector each add to a link's values if they lack timestamps, and what both add together. */
 const HOSTS = {
-  idle: { minUs: 70, p50Us: 160, jitterUs: 50 },
-  overloaded: { minUs: 160, p50Us: 900, jitterUs: 630 },
+  idle: { minUs: { sender: 70, reflector: 70, both: 140 }, p50Us: 160, jitterUs: 50 },
+  // These minimums are those of real sidecars. A sender without timestamps dates its probe too late.
+  overloaded: { minUs: { sender: 40, reflector: 165, both: 75 }, p50Us: 900, jitterUs: 630 },
 };
 
 async function start(policy: keyof typeof POLICIES, apartUs: number, load: keyof typeof HOSTS) {
@@ -21,7 +22,8 @@ async function start(policy: keyof typeof POLICIES, apartUs: number, load: keyof
     const old = ends.filter((end) => !updated.has(end)).length;
     const us = ends.reduce((sum, end) => sum + (slowerUs.get(end) ?? 0), ends[0].zone === ends[1].zone ? 20 : apartUs);
     const { minUs, p50Us, jitterUs } = HOSTS[load];
-    return { minUs: us + old * minUs, p50Us: us + 5 + old * p50Us, jitterUs: 3 + old * jitterUs, isExact: old === 0 };
+    const overheadUs = [0, updated.has(ends[0]) ? minUs.reflector : minUs.sender, minUs.both][old] ?? 0;
+    return { minUs: us + overheadUs, p50Us: us + 5 + old * p50Us, jitterUs: 3 + old * jitterUs, isExact: old === 0 };
   };
   await cluster.store(NAME, POLICIES[policy]);
   /** A new leader has no hysteresis to lean on. */
