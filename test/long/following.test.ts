@@ -265,7 +265,9 @@ independentCase("one message tells how the jobs followed Patroni, and none blame
   report([...lab.infos(), ...lab.messages()].join("\n"));
   const primary = lab.node(DATABASE_HOSTS[second]).name;
   expect(aboutPatroni()).toEqual([
-    expect.stringMatching(`postgres. has moved, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`),
+    expect.stringMatching(
+      `postgres. has moved from \\S+, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`,
+    ),
   ]);
   expect(lab.messages().filter((text) => /node-[67]/.test(text))).toEqual([]);
   expect(await lab.run(FAULTS)).toMatch(/noticed a failover\s+`?primary\.postgres`?\s+has\s+moved/);

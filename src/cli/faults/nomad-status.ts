@@ -9,6 +9,8 @@ const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]
   ["moved", ["moved an allocation", "would move an allocation"]],
   ["followed", ["moved an allocation", "would move an allocation"]],
   ["failover", ["noticed a failover"]],
+  ["paused", ["paused moves"]],
+  ["resumed", ["resumed moves"]],
   ["left-to-operator", ["left to the operator", "would leave to the operator"]],
   ["stays-eligible", ["left eligible", "would leave eligible"]],
   ["stays", ["moved no allocation", "would move no allocation"]],

@@ -11,6 +11,7 @@ import { LeaderLock } from "./leader/leader-lock.js";
 import { NOMAD_TEST_INTERVAL_MS, NomadAccess } from "./leader/nomad-access.js";
 import { OwnPermissions } from "./leader/own-permissions.js";
 import { PauseReader } from "./leader/pause.js";
+import { PauseHistory } from "./leader/pause-history.js";
 import { isPlacer, PLACER_CAPABILITY } from "./leader/placers.js";
 import { probeWrites } from "./leader/write-probe.js";
 import type { PolicyService } from "./api/policy-calls.js";
@@ -60,12 +61,14 @@ export function createPlacement(core: Core, config: PlacementConfig, steering: S
   // The test has its own loop, so that a hanging Nomad does not delay the renewal of the lock.
   const testNomad = (signal: AbortSignal) => lock.isHeld && nomadAccess.testAsLeader(signal);
   const pause = new PauseReader({ consul, self, clock });
+  const pauseHistory = new PauseHistory({ consul, clock });
   const allocationId = process.env["NOMAD_ALLOC_ID"];
   lock.addReport(() => ({ host: host(), allocationId, pausedUntilMs: pause.untilMs }));
   const confirmPause = async (signal: AbortSignal): Promise<void> => {
-    if (!lock.isHeld) return;
+    if (!lock.isHeld) return pauseHistory.forget();
     await pause.refresh(signal);
     await lock.publish(signal);
+    await pauseHistory.record(self.nodeRef?.datacenter ?? "", pause.untilMs, signal);
   };
   const loops: Loops = {
     "placer permissions": (signal) => permissions.run(signal),

@@ -17,6 +17,7 @@ import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import { listKeys, listSubPrefixes, readKeys, rejectIfFilteredByAcl } from "../../agents/consul/complete-read.js";
 import { isArchiveKey, isLedgerKey, LEDGERS_PREFIX } from "./leader/ledger-key.js";
 import { PAUSES_PREFIX } from "./leader/pause.js";
+import { isPauseHistoryKey } from "./leader/pause-history.js";
 import { isLeaderLockKey } from "./leader/leader-lock.js";
 import { isFailoversKey } from "./targets/stored-failovers.js";
 
@@ -37,7 +38,7 @@ export interface StoredRecords {
   policyBytes(hash: string, options?: ReadOptions): Promise<Uint8Array | undefined>;
   /**
    * Returns the unsigned KV document that records which Nomad clients --nomad-eligibility has made ineligible, the
-   * leader lock while it is held, the targets' failovers and the pause. Each of them can be missing.
+   * leader lock while it is held, the targets' failovers, the pause and the earlier pauses. Each of them can be missing.
    */
   eligibility(options?: ReadOptions): Promise<StoredDocument[]>;
 }
@@ -104,11 +105,8 @@ export function storedRecordsInConsul(
       return lists.read(id, readNode, signal);
     },
     eligibility: async (options) => [
-      ...(await list(
-        LEDGERS_PREFIX,
-        options,
-        "",
-        (key) => isLedgerKey(key) || isArchiveKey(key) || isLeaderLockKey(key) || isFailoversKey(key),
+      ...(await list(LEDGERS_PREFIX, options, "", (key) =>
+        [isLedgerKey, isArchiveKey, isLeaderLockKey, isFailoversKey, isPauseHistoryKey].some((is) => is(key)),
       )),
       // A token with narrower rules than a reader's can lack the pause.
       ...((await undefinedOnError("permission", list(PAUSES_PREFIX, options))) ?? []),

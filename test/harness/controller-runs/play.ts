@@ -48,6 +48,7 @@ export async function playScenario(scenario: Scenario) {
       timeline: world.timeline.lines,
       stops: judge.stops.length,
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
+      outcomes: judge.outcomes.checked,
       marks: world.marks.counts,
       loans: loans?.borrowers.size ?? 0,
       crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],

@@ -10,6 +10,7 @@ import { nearPolicy } from "../../../src/cli/placement/policies/derived-policy.j
 import { storePolicy } from "../ranked-cluster.js";
 import { pick, seededRandom } from "../seeded-random.js";
 import { Controller } from "./controller.js";
+import { beginFault } from "./faults.js";
 import { between, generateScenario, JOBS_START_AT_MS, MINUTE_MS, type Scenario, zoneOf } from "./generate.js";
 import { POLICY } from "./model-nomad.js";
 import { Judge } from "./properties/judge.js";
@@ -125,6 +126,7 @@ async function schedule(change: TargetChange, world: World, controllers: readonl
   await storePolicy(consul.api(consul.agents[0]!), POLICY, JSON.parse(Buffer.from(file).toString()) as object);
   timeline.add("scenario", JSON.stringify(change));
   for (const group of scenario.groups) time.after(JOBS_START_AT_MS, () => nomad.register(group));
+  for (const fault of scenario.faults) time.after(fault.atMs, () => beginFault(fault, world, controllers));
   time.after(failover.atMs, () => world.failOver(failover.node));
   if (returnsAfterMs !== undefined) time.after(failover.atMs + returnsAfterMs, () => world.failOver(0));
   if (leaderDiesAtMs !== undefined)

@@ -7,6 +7,7 @@ import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import { leaderProblemKey } from "../../../features/placement/leader/leader-problem.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../../features/placement/leader/pause.js";
+import { pauseHistoryKey } from "../../../features/placement/leader/pause-history.js";
 import { failoversKey } from "../../../features/placement/targets/stored-failovers.js";
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
@@ -51,6 +52,7 @@ export async function endPlacement(
       for (const keyOf of [
         leaderProblemKey,
         pauseKey,
+        pauseHistoryKey,
         targetHostsKey,
         targetHistoryKey,
         failoversKey,

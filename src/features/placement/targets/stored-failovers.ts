@@ -8,23 +8,40 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { selectorName } from "../../../policy/file/service-selector.js";
 import { LEDGERS_PREFIX } from "../leader/ledger-key.js";
 
-/** One entry covers all moves of a target until it has its `outcome`. */
+/** Describes one move of a target. Without `from`, an entry can stand for all `count` moves, as release 0.15 stores them. */
 export type Failover = ReturnType<typeof failover.read>;
 const failover = json.object({
   selector: json.text,
   /** The ranked policies that have this target. */
   policies: json.array(json.text),
-  /** The Unix times of the first move and of the last one. */
+  /** Moves that follow one another before an outcome form a series. It began at the Unix time `sinceMs`, and has `count` so far. */
   sinceMs: json.time,
-  movedAtMs: json.time,
   count: json.count,
+  movedAtMs: json.time,
   /** The host that the target moved to, and a phrase such as `on db-2, in zone-b`. */
   node: json.text,
   place: json.text,
-  /** The jobs that have had to move, by jobKey(), until there is an outcome. `doneAtMs` is absent while a job moves. */
-  movers: json.arrayOrEmpty(json.object({ key: json.text, doneAtMs: json.optional(json.time) })),
-  /** The `lines` say how the jobs followed. There are none if no job follows the target. */
-  outcome: json.optional(json.object({ atMs: json.time, lines: json.array(json.text) })),
+  /** The host that the target left. For a DNS name it is a zone, and `to` has the new one. */
+  from: json.optional(json.text),
+  to: json.optional(json.text),
+  /**
+   * The jobs that have had to move, by jobKey(), until the outcome is final. `places` is a hash of where a job ran at first,
+   * and `doneAtMs` is absent while it is behind.
+   */
+  movers: json.arrayOrEmpty(
+    json.object({ key: json.text, places: json.optional(json.text), doneAtMs: json.optional(json.time) }),
+  ),
+  /** The number of jobs that needed no move. */
+  unmoved: json.optional(json.count),
+  /** True if a job had to wait for the end of a pause. */
+  wasPaused: json.optional(json.boolean),
+  /**
+   * The `lines` say how the jobs followed, and are sent as a message. There are none if no job follows the target, or if the
+   * target moved again first. `interim` then says how far the jobs had come.
+   */
+  outcome: json.optional(
+    json.object({ atMs: json.time, lines: json.array(json.text), interim: json.optional(json.text) }),
+  ),
 });
 
 export function failoversKey(datacenter: string): string {
@@ -47,7 +64,9 @@ export async function readFailovers(consul: Pick<ConsulApi, "kvGet">, datacenter
 }
 
 /** A service that Nomad has rescheduled moves too, so the first line does not speak of a failover. */
-export function failoverLines({ selector, count, place, outcome }: Failover): [string, ...string[]] {
+export function failoverLines({ selector, count, from, place, outcome }: Failover): [string, ...string[]] {
   const times = count > 1 ? ` ${count} times` : "";
-  return [`${selectorName(selector)} has moved${times}, and is now ${place}.`, ...(outcome?.lines ?? [])];
+  const origin = from === undefined ? "" : `${count > 1 ? ", last" : ""} from ${from}`;
+  const details = outcome?.interim === undefined ? (outcome?.lines ?? []) : [outcome.interim];
+  return [`${selectorName(selector)} has moved${times}${origin}, and is now ${place}.`, ...details];
 }

@@ -59,6 +59,13 @@ export function servicesOf(targets: readonly Target[]): ServiceNodes {
   );
 }
 
+/** Returns the zones that the target is known to be in. A policy with several targets has no zone that is near. */
+export function certainZonesOf(targets: readonly Target[]): string[] {
+  const [target, second] = targets;
+  if (target === undefined || target.problem !== undefined || second !== undefined) return [];
+  return target.places.flatMap(({ zone, isZoneUncertain }) => (isZoneUncertain ? [] : (zone ?? [])));
+}
+
 export function problemsOf(targets: readonly Target[]): string[] {
   return targets.flatMap(({ problem }) => problem ?? []);
 }

@@ -1,6 +1,7 @@
 /** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isLeaderLockKey, parseLeaderLock } from "../../placement/leader/leader-lock.js";
+import { pauseEventsIn } from "../../placement/leader/pause-history.js";
 import {
   type Failover,
   failoverLines,
@@ -11,6 +12,9 @@ import { actionsOf, type LedgerAction, parseLedger } from "../ledger.js";
 import { withArchive } from "../round/history.js";
 import type { NomadStatus } from "./nomad-status-fields.js";
 import { isArchiveKey, isLedgerKey } from "../../placement/leader/ledger-key.js";
+
+/** The node of a pause, which concerns all. */
+const ALL_NODES = "*";
 
 export type NomadReport = ReturnType<typeof nomadReportOf>;
 
@@ -36,6 +40,7 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
         actionsOf({ ...ledger, actions: withArchive(archive, ledger.actions) }, ledger.following?.dryRuns),
       )
       .concat(failovers.map(failoverAction))
+      .concat(pauseEventsIn(documents).map((event) => ({ ...event, node: ALL_NODES, isDryRun: false })))
       .sort((a, b) => a.atMs - b.atMs),
   };
 }

@@ -55,7 +55,9 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
   });
   const failovers = new Failovers({
     consul,
+    nomad,
     planner,
+    clients: () => ranks.current(),
     targetOf: (policy) => ranks.targetOf(policy),
     areRanksShown: (policy) =>
       !ranks.areWritesBehind() &&

@@ -1,16 +1,19 @@
 /** Lets the placement leader record each failover of a target, and how the jobs followed it. README.md has the reasons. */
 import { isDeepStrictEqual } from "node:util";
 import type { ConsulApi } from "../../../agents/consul/api.js";
-import { jobKey } from "../../../agents/nomad/job-name.js";
-import { formatTimeSpan } from "../../../base/text/time-text.js";
+import { NomadError } from "../../../agents/nomad/api.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
+import { DAY_MS } from "../../../base/text/time-text.js";
+import { isDnsName } from "../../../policy/file/service-selector.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { placeText } from "../../placement/targets/place-text.js";
 import { hostsOf } from "../../placement/targets/primaries.js";
 import { type Failover, failoversKey, readFailovers } from "../../placement/targets/stored-failovers.js";
 import { readLedger } from "../ledger.js";
-import { jobText } from "../moves/move-step.js";
+import { nameOf } from "../planner/jobs/movable-groups.js";
 import type { RankStatus } from "../ranks/rank-status.js";
-import type { TargetState } from "../ranks/target-moves.js";
+import { isBehind, moversAfter, outcomeLines, summaryOf } from "./failover-outcome.js";
 import { type FollowProgressDeps, type JobProgress, readFollowProgress } from "./follow-progress.js";
 
 /** A failover gets its outcome by then, even if jobs are still moving. */
@@ -20,16 +23,17 @@ const MAX_OPEN_MS = 1_800_000;
  * gets longer, because a job's checks often fail for a while after a failover of its database.
  */
 const QUIET_MS = { allFollowed: 60_000, otherwise: 300_000 };
-/** These limits keep the value small for the sidecar that polls it. */
+/** After the outcome, the jobs that are behind are checked at this interval, for longer than a pause can last. */
+const LATE_CHECKS = { intervalMs: 60_000, forMs: 8 * DAY_MS };
+/** The time within which a new leader has listed the jobs. */
+const SETTLED_AFTER_MS = 60_000;
+/** This limit keeps the value small for the sidecar that polls it. */
 const MAX_FAILOVERS = 50;
-const MAX_NAMED_JOBS = 5;
-const MAX_REASON_LENGTH = 300;
-const NOT_RANKED = "The ranks are not up to date, so jobs may not have followed. `hypercore policy list` shows why.";
+const UNKNOWN = "The ranks are not up to date, so jobs may not have followed. `hypercore policy list` shows why.";
 
 export interface FailoversDeps extends FollowProgressDeps {
   consul: Pick<ConsulApi, "kvGet" | "kvPut">;
   rankStatus: () => readonly RankStatus[];
-  targetOf: (policy: string) => TargetState | undefined;
   /** Returns true if Nomad shows the policy's best clients. */
   areRanksShown: (policy: string) => boolean;
   /** Returns the datacenter if this process was the placement leader at the last check, otherwise undefined. */
@@ -38,66 +42,128 @@ export interface FailoversDeps extends FollowProgressDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
 }
 
+/** This process's time as the leader. All times are monotonic. */
+interface Term {
+  datacenter: string;
+  sinceMs: number;
+  lateCheckAtMs: number;
+  /** The time since which no job has been following an open failover, by selector. */
+  quietSinceMs: Map<string, number>;
+}
+
 export class Failovers {
-  /** The monotonic time since which no job has been following an open failover, by selector. */
-  readonly #quietSinceMs = new Map<string, number>();
+  #term: Term | undefined;
 
   constructor(private readonly deps: FailoversDeps) {}
 
-  /** Writes only if something has changed. Rejects with ConsulError, LedgerError or NomadError. */
+  /** Writes only if something has changed. Rejects with ConsulError or LedgerError. */
   async round(signal: AbortSignal): Promise<void> {
-    const { consul, leads, rankStatus, stillLeads } = this.deps;
+    const { consul, leads, rankStatus, stillLeads, clock } = this.deps;
     const datacenter = leads();
-    if (datacenter === undefined) return this.#quietSinceMs.clear();
+    if (datacenter === undefined) return void (this.#term = undefined);
     if (rankStatus().length === 0) return;
+    const monoMs = clock.monoMs();
+    const term = (this.#term ??= { datacenter, sinceMs: monoMs, lateCheckAtMs: monoMs, quietSinceMs: new Map() });
+    const isLateCheckDue = monoMs - term.lateCheckAtMs >= LATE_CHECKS.intervalMs;
+    if (isLateCheckDue) term.lateCheckAtMs = monoMs;
     const { failovers: before, index } = await readFailovers(consul, datacenter, { signal });
     const failovers: Failover[] = [];
-    for (const one of rankStatus().reduce((all, status) => this.#withLastMove(all, status), before))
-      failovers.push(one.outcome === undefined ? await this.#review(one, datacenter, signal) : one);
+    for (const one of rankStatus().reduce((all, status) => this.#withLastMove(all, status, term), before)) {
+      if (one.outcome === undefined) failovers.push(await this.#review(one, term, signal));
+      else failovers.push(isLateCheckDue && one.movers.length > 0 ? await this.#correct(one, term, signal) : one);
+    }
     if (isDeepStrictEqual(failovers, before) || !(await stillLeads(signal))) return;
     const value = JSON.stringify({ failovers: failovers.slice(-MAX_FAILOVERS) });
     await consul.kvPut(failoversKey(datacenter), value, { cas: index, signal });
   }
 
   /** Policies with the same target see its move in the same round, and so share one entry. */
-  #withLastMove(all: Failover[], { policy }: RankStatus): Failover[] {
+  #withLastMove(all: Failover[], { policy }: RankStatus, term: Term): Failover[] {
     const { targetOf, clock } = this.deps;
     const { lastMove, targets = [] } = targetOf(policy) ?? {};
-    const { selector = "", atMs = 0 } = lastMove ?? {};
+    const { selector = "", atMs = 0, from } = lastMove ?? {};
     const { places = [] } = targets.find((one) => one.selector === selector) ?? {};
-    const [[place], [node, ...otherHosts]] = [places, hostsOf(places)];
+    const [[place], [host, ...otherHosts]] = [places, hostsOf(places)];
     // A service on several hosts has no primary, and leaves its places in every rolling deployment.
-    if (place === undefined || node === undefined || otherHosts.length > 0) return all;
+    if (place === undefined || host === undefined || otherHosts.length > 0) return all;
     const last = all.findLast((one) => one.selector === selector);
     if (atMs <= (last?.movedAtMs ?? 0) || clock.nowMs() - atMs > MAX_OPEN_MS) return all;
-    this.#quietSinceMs.delete(selector);
-    const moved = { selector, policies: [], movedAtMs: atMs, node, place: placeText(place), movers: [] };
-    if (last === undefined || last.outcome !== undefined) return [...all, { ...moved, sinceMs: atMs, count: 1 }];
-    return all.with(all.indexOf(last), { ...moved, sinceMs: last.sinceMs, count: last.count + 1 });
+    term.quietSinceMs.delete(selector);
+    const isJoining = last !== undefined && last.outcome === undefined;
+    const next: Failover = {
+      selector,
+      policies: [],
+      sinceMs: isJoining ? last.sinceMs : atMs,
+      movedAtMs: atMs,
+      count: isJoining ? last.count + 1 : 1,
+      node: this.#nodeName(host),
+      place: placeText(place),
+      movers: [],
+      // A DNS name has no host, so its zones tell its places apart.
+      ...omitUndefined(
+        isDnsName(selector) ? { from: from?.zone, to: place.zone } : { from: from && this.#nodeName(from.node) },
+      ),
+    };
+    return [...all.map((one) => (one === last ? overtaken(one, atMs) : one)), next];
   }
 
-  async #review(before: Failover, datacenter: string, signal: AbortSignal): Promise<Failover> {
-    const { consul, targetOf, areRanksShown, clock } = this.deps;
+  /** Nomad's registry knows a node only by its client's ID. */
+  #nodeName(node: string): string {
+    const client = this.deps.clients()?.find(({ id }) => id === node);
+    return client === undefined ? node : nameOf(client);
+  }
+
+  async #review(before: Failover, term: Term, signal: AbortSignal): Promise<Failover> {
+    const { planner, areRanksShown, clock } = this.deps;
     const { selector, sinceMs } = before;
     const policies = [...new Set([...before.policies, ...this.#policiesOf(selector)])];
-    const { ledger } = await readLedger(consul, datacenter, { signal });
-    const jobs = await readFollowProgress(this.deps, policies, ledger, signal);
-    const failover = { ...before, policies, movers: moversOf(before, jobs, clock.nowMs()) };
+    const isSettled = clock.monoMs() - term.sinceMs >= SETTLED_AFTER_MS;
+    const jobs = await this.#readProgress(planner.jobs.names, policies, term, signal);
+    const failover = { ...before, policies, ...(jobs && this.#tally(before, jobs, { isComplete: isSettled })) };
+    if (jobs?.some(({ isPaused }) => isPaused)) failover.wasPaused = true;
 
-    const isRanked = policies.every((one) => targetOf(one) !== undefined && areRanksShown(one));
-    // The leader checks no job during a move.
-    const isQuiet =
-      isRanked &&
-      ledger.moves.every(({ phase }) => phase !== "stopping") &&
-      jobs.every(({ state }) => state === "placed" || state === "stuck");
-    const quietSinceMs = this.#quietSinceMs.get(selector) ?? clock.monoMs();
-    if (isQuiet) this.#quietSinceMs.set(selector, quietSinceMs);
-    else this.#quietSinceMs.delete(selector);
-    const neededMs = QUIET_MS[jobs.every(({ state }) => state === "placed") ? "allFollowed" : "otherwise"];
-    const hasEnded = isQuiet && clock.monoMs() - quietSinceMs >= neededMs;
-    if (!hasEnded && clock.nowMs() - sinceMs < MAX_OPEN_MS) return failover;
-    const lines = jobs.length === 0 ? [] : isRanked ? outcomeLines(failover, jobs) : [NOT_RANKED];
-    return { ...failover, movers: [], outcome: { atMs: clock.nowMs(), lines } };
+    const isKnown = jobs !== undefined && policies.every(areRanksShown);
+    const isQuiet = isKnown && jobs.every(isAtRest);
+    const quietSinceMs = term.quietSinceMs.get(selector) ?? clock.monoMs();
+    if (isQuiet) term.quietSinceMs.set(selector, quietSinceMs);
+    else term.quietSinceMs.delete(selector);
+    const hasAllFollowed = !failover.movers.some(isBehind);
+    const hasEnded = isQuiet && clock.monoMs() - quietSinceMs >= QUIET_MS[hasAllFollowed ? "allFollowed" : "otherwise"];
+    if (!hasEnded && (clock.nowMs() - sinceMs < MAX_OPEN_MS || !isSettled)) return failover;
+    const lines = (jobs ?? planner.jobs.names).length === 0 ? [] : isKnown ? outcomeLines(failover, jobs) : [UNKNOWN];
+    return withOutcome(failover, { atMs: clock.nowMs(), lines });
+  }
+
+  /** Corrects the outcome if a job has followed since. The outcome's time changes when the moves end, which sends it again. */
+  async #correct(before: Failover, term: Term, signal: AbortSignal): Promise<Failover> {
+    const { planner, areRanksShown, clock } = this.deps;
+    const { policies, movedAtMs, outcome, unmoved = 0 } = before;
+    if (outcome === undefined || clock.nowMs() - movedAtMs > LATE_CHECKS.forMs) return { ...before, movers: [] };
+    const behind = new Set(before.movers.filter(isBehind).map(({ key }) => key));
+    const names = planner.jobs.names.filter((name) => behind.has(jobKey(name)));
+    const jobs = await this.#readProgress(names, policies, term, signal);
+    if (jobs === undefined || !policies.every(areRanksShown)) return before;
+    const movers = moversAfter(before, jobs, clock.nowMs());
+    const failover = { ...before, movers, unmoved: unmoved + before.movers.length - movers.length };
+    const lines = outcomeLines(failover, jobs);
+    if (lines[0] === outcome.lines[0]) return before;
+    return withOutcome(failover, { atMs: jobs.every(isAtRest) ? clock.nowMs() : outcome.atMs, lines });
+  }
+
+  /** A new leader does not know the jobs at first. Later, a job that is missing has been stopped or has opted out. */
+  #tally(before: Failover, jobs: readonly JobProgress[], { isComplete }: { isComplete: boolean }) {
+    const keys = new Set(jobs.map(jobKey));
+    const movers = moversAfter(before, jobs, this.deps.clock.nowMs()).filter(({ key }) => keys.has(key) || !isComplete);
+    return { movers, unmoved: jobs.length - movers.filter(({ key }) => keys.has(key)).length };
+  }
+
+  /** Returns undefined if the places are unknown. The failover itself is recorded even while Nomad does not respond. */
+  async #readProgress(names: readonly JobName[], policies: readonly string[], term: Term, signal: AbortSignal) {
+    const { ledger } = await readLedger(this.deps.consul, term.datacenter, { signal });
+    return readFollowProgress(this.deps, { names, policies, ledger }, signal).catch((error: unknown) => {
+      if (!(error instanceof NomadError) || signal.aborted) throw error;
+      return undefined;
+    });
   }
 
   /** Leaves out a policy that ranks nothing at present, so that it does not delay the outcome. */
@@ -108,34 +174,21 @@ export class Failovers {
   }
 }
 
-/** A new leader does not know the jobs at first, so an entry stays without its job. */
-function moversOf({ movers }: Failover, jobs: readonly JobProgress[], nowMs: number): Failover["movers"] {
-  const byKey = new Map(movers.map((one) => [one.key, one]));
-  for (const job of jobs) {
-    const key = jobKey(job);
-    const known = byKey.get(key);
-    if (job.state === "moving" || job.state === "stuck") byKey.set(key, { key });
-    else if (known !== undefined && job.state === "placed") byKey.set(key, { doneAtMs: nowMs, ...known });
-  }
-  return [...byKey.values()];
+function isAtRest({ state }: JobProgress): boolean {
+  return state === "placed" || state === "stuck";
 }
 
-function outcomeLines({ movers, movedAtMs, count }: Failover, jobs: readonly JobProgress[]): string[] {
-  const behind = jobs.flatMap((job) => (job.reason === undefined ? [] : { name: jobText(job), reason: job.reason }));
-  const followed = `${jobs.length - behind.length} of ${jobs.length} ${jobs.length === 1 ? "job" : "jobs"} followed`;
-  const tookMs = Math.max(...movers.flatMap(({ doneAtMs }) => doneAtMs ?? [])) - movedAtMs;
-  const howSoon =
-    tookMs > 0
-      ? ` within ${formatTimeSpan(Math.ceil(tookMs / 1_000) * 1_000)}${count > 1 ? " of the last move" : ""}`
-      : behind.length < jobs.length
-        ? ", without a move by IBRL"
-        : "";
-  const more = behind.length - MAX_NAMED_JOBS;
-  return [
-    `${followed}${howSoon}.`,
-    ...behind
-      .slice(0, MAX_NAMED_JOBS)
-      .map(({ name, reason }) => `${name} did not: ${reason.slice(0, MAX_REASON_LENGTH)}`),
-    ...(more > 0 ? [`And ${more} more did not.`] : []),
-  ];
+/** The jobs stay in the entry only while it can need a correction. */
+function withOutcome(failover: Failover, outcome: NonNullable<Failover["outcome"]>): Failover {
+  const isFinal = !failover.movers.some(isBehind) && outcome.lines[0] !== UNKNOWN;
+  return { ...failover, ...(isFinal && { movers: [] }), outcome };
+}
+
+/** Ends an entry at its target's next move. An open one gets no `lines`, because the next entry's message covers both. */
+function overtaken(failover: Failover, atMs: number): Failover {
+  if (failover.outcome !== undefined) return { ...failover, movers: [] };
+  const { movers, unmoved } = failover;
+  const isKnown = movers.length + (unmoved ?? 0) > 0;
+  const interim = isKnown ? summaryOf(failover, "before the next failover") : "The next failover came first.";
+  return { ...failover, movers: [], outcome: { atMs, lines: [], interim } };
 }

@@ -1,20 +1,30 @@
-/** Says how far the jobs that follow some policies have come toward their target. */
+/** Says how far the jobs that follow some policies have come toward their target, by where their allocations run. */
+import { createHash } from "node:crypto";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
-import type { MovableJob } from "../../../agents/nomad/steering/jobs.js";
+import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
+import type { NomadSteering } from "../../../agents/nomad/steering/calls.js";
+import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { isConsidered, policiesOf, reasonNotToFollow } from "../planner/jobs/movable-groups.js";
+import { reasonNotNear } from "../planner/jobs/nearness.js";
+import { hasSideSpread } from "../planner/jobs/rendered-blocks.js";
 import type { MovePlanner } from "../planner/move-planner.js";
-import { isUrgent } from "../planner/goals.js";
+import { isOptional, isUrgent } from "../planner/goals.js";
 import { hasTurn } from "../planner/stay-rules.js";
-import type { AllocationMove, Ledger } from "../ledger.js";
+import type { Ledger } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
 import { classOf, isWellPlaced, stayText } from "../moves/stay-reason.js";
+import { isGood, RANK, type RankedClient, SIDES } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
 
 export interface FollowProgressDeps {
   planner: Pick<MovePlanner, "jobs" | "stays" | "limit">;
+  nomad: Pick<NomadSteering, "allocations">;
+  /** Returns undefined while the leader's view of the ranks is stale. */
+  clients: () => readonly RankedClient[] | undefined;
+  targetOf: (policy: string) => TargetState | undefined;
   clock: Pick<Clock, "nowMs">;
 }
 
@@ -23,6 +33,26 @@ export interface JobProgress extends JobName {
   state: "placed" | "unchecked" | "moving" | "stuck";
   /** The reason why the job is not in its place, or may not be. */
   reason?: string;
+  /** True if an allocation waits for the end of an operator's pause. */
+  isPaused: boolean;
+  /** A hash of the clients that run the job's following groups. */
+  places: string;
+}
+
+export interface ProgressQuery {
+  names: readonly JobName[];
+  policies: readonly string[];
+  ledger: Ledger;
+}
+
+/** What is known of one job. `groups` has those that follow one of the policies. */
+interface Facts {
+  job: MovableJob;
+  groups: ReadonlyMap<string, MovableGroup>;
+  running: readonly GroupAllocation[];
+  stays: readonly Stay[];
+  clients: readonly RankedClient[];
+  ledger: Ledger;
 }
 
 /** Returns true if the group's blocks ask for a better rank than the allocation has. An uneven spread does not count. */
@@ -35,22 +65,33 @@ export function isMisplaced(stay: Stay, target: TargetState | undefined): boolea
   return lagsBehind(stay) && (stay.isOnFaultyNode === true || target?.isNear === true);
 }
 
-/** Leaves out the groups in a dry run. Rejects with NomadError if Nomad does not respond. */
+/**
+ * Makes one request for each job that follows, unless that is in a dry run. Returns undefined while a target or the ranks
+ * are unknown. Rejects with NomadError if Nomad does not respond.
+ */
 export async function readFollowProgress(
   deps: FollowProgressDeps,
-  policies: readonly string[],
-  ledger: Ledger,
+  { names, policies, ledger }: ProgressQuery,
   signal: AbortSignal,
-): Promise<JobProgress[]> {
-  const { planner } = deps;
-  const lagging = planner.stays().filter((stay) => lagsBehind(stay) && policies.includes(stay.policy ?? ""));
-  const staysByJob = groupByKey(lagging, jobKey);
+): Promise<JobProgress[] | undefined> {
+  const { planner, nomad, targetOf } = deps;
+  const clients = deps.clients();
+  if (clients === undefined || policies.some((one) => targetOf(one) === undefined)) return undefined;
+  const staysByJob = groupByKey(planner.stays(), jobKey);
+  const follows = (group: MovableGroup) =>
+    group.followsRanks && policiesOf(group).some((one) => policies.includes(one));
   const all: JobProgress[] = [];
-  for (const name of planner.jobs.names) {
+  for (const name of names) {
     try {
       const job = await planner.jobs.get(name, [], signal);
-      const progress = progressOf(job, policies, staysByJob.get(jobKey(name)) ?? [], ledger, deps);
-      if (progress !== undefined) all.push({ ...name, ...progress });
+      const groups = new Map([...job.groups].filter(([, group]) => follows(group)));
+      if (groups.size === 0) continue;
+      const allocations = await nomad.allocations(name, { signal });
+      const running = allocations.filter((one) => one.isLive && one.status === "running" && groups.has(one.group));
+      const stays = staysByJob.get(jobKey(name))?.filter(({ group = "" }) => groups.has(group)) ?? [];
+      const progress = progressOf({ job, groups, running, stays, clients, ledger }, deps);
+      const isPaused = stays.some((stay) => lagsBehind(stay) && stay.reason.code === "paused");
+      all.push({ ...name, ...progress, isPaused, places: hashOf(running) });
     } catch (error) {
       if (!isRefusal(error)) throw error;
     }
@@ -58,30 +99,55 @@ export async function readFollowProgress(
   return all;
 }
 
-function progressOf(
-  job: MovableJob,
-  policies: readonly string[],
-  stays: readonly Stay[],
-  ledger: Ledger,
-  { planner, clock }: FollowProgressDeps,
-): Omit<JobProgress, keyof JobName> | undefined {
-  const nowMs = clock.nowMs();
-  const groups = [...job.groups].filter(
-    ([, group]) => group.followsRanks && policiesOf(group).some((one) => policies.includes(one)),
+function progressOf(facts: Facts, deps: FollowProgressDeps): Pick<JobProgress, "state" | "reason"> {
+  const { job, groups, ledger } = facts;
+  const nowMs = deps.clock.nowMs();
+  const moves = ledger.moves.filter(
+    (move) => jobKey(move) === jobKey(job) && groups.has(move.group) && !isOptional(move.goal),
   );
-  if (groups.length === 0) return undefined;
-  const isOwn = ({ group, goal, ...name }: AllocationMove) =>
-    jobKey(name) === jobKey(job) && groups.some(([one]) => one === group) && (goal === undefined || isUrgent(goal));
-  if (ledger.moves.some(isOwn))
-    return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
-  const waiting = stays.find(({ reason }) => classOf(reason.code) === "transient");
-  const stay = waiting ?? stays[0];
+  if (moves.some(({ hasFailed }) => hasFailed))
+    return { state: "stuck", reason: "The replacement of a moved allocation has failed." };
+  if (moves.length > 0) return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
+  const lagging = facts.stays.filter(lagsBehind);
+  const waiting = lagging.find(({ reason }) => classOf(reason.code) === "transient");
+  const stay = waiting ?? lagging[0];
   if (stay !== undefined) {
-    const isUndecided = stays.every(({ reason }) => reason.code === "ranks-changing");
+    const isUndecided = lagging.every(({ reason }) => reason.code === "ranks-changing");
     return { state: isUndecided ? "unchecked" : waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
   }
-  // A group that its job file ties down has no stays, wherever it runs.
-  const [tie, ...others] = groups.map(([, one]) => (isConsidered(job, one) ? undefined : reasonNotToFollow(job, one)));
-  if (tie !== undefined && !others.includes(undefined)) return { state: "stuck", reason: stayText(tie, nowMs) };
-  return { state: hasTurn(job, ledger, planner.limit.value, nowMs) ? "placed" : "unchecked" };
+  for (const [name, group] of groups) {
+    const reason = reasonAway(name, group, facts, deps);
+    if (reason === undefined) continue;
+    // A group that its job file ties down has no stays, wherever it runs.
+    const tie = isConsidered(job, group) ? undefined : reasonNotToFollow(job, group);
+    if (tie !== undefined) return { state: "stuck", reason: stayText(tie, nowMs) };
+    return { state: hasTurn(job, ledger, deps.planner.limit.value, nowMs) ? "stuck" : "unchecked", reason };
+  }
+  return { state: "placed" };
+}
+
+function reasonAway(name: string, group: MovableGroup, facts: Facts, { targetOf }: FollowProgressDeps) {
+  const { running, stays, clients } = facts;
+  const [policy = ""] = policiesOf(group);
+  const { sides = new Map() } = targetOf(policy) ?? {};
+  const isSpread = hasSideSpread(group);
+  const rankOf = (id: string) => clients.find((one) => one.id === id)?.ranks.get(policy) ?? RANK.noData;
+  // If all clients are on one side, only their ranks tell them apart. A spread treats all good ranks alike.
+  const hasBothSides = new Set(sides.values()).size === SIDES.length;
+  const isNear = (id: string) =>
+    hasBothSides ? sides.get(id) === "near" : isSpread ? isGood(rankOf(id)) : rankOf(id) === RANK.best;
+  const members = running
+    .filter((one) => one.group === name)
+    .map(({ id, clientId }) => ({
+      isNear: isNear(clientId),
+      isUnranked: rankOf(clientId) === RANK.noData,
+      stayCode: stays.find(({ allocationId }) => allocationId === id)?.reason.code,
+    }));
+  const hasNearClient = clients.some((one) => one.isSchedulable && isGood(one.ranks.get(policy)) && isNear(one.id));
+  return reasonNotNear({ count: group.count, hasSideSpread: isSpread, members, hasNearClient })?.text;
+}
+
+function hashOf(allocations: readonly GroupAllocation[]): string {
+  const places = allocations.map(({ group, clientId }) => `${group} ${clientId}`).sort();
+  return createHash("sha256").update(places.join()).digest("hex").slice(0, 8);
 }

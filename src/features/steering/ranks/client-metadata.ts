@@ -63,14 +63,25 @@ export class ClientMetadata {
     for (const id of this.#known.keys()) if (!ids.has(id)) this.#known.delete(id);
     const changed = listed.filter(({ id, modifyIndex }) => this.#known.get(id)?.modifyIndex !== modifyIndex);
     await forEachConcurrently(changed, MAX_CONCURRENT_CALLS, async (entry) => {
-      const { id, pool, datacenter, isReady, isEligible, isDraining, lastDrain, createIndex, modifyIndex } = entry;
+      const { id, name, pool, datacenter, isReady, isEligible, isDraining, lastDrain, createIndex, modifyIndex } =
+        entry;
       const details = await undefinedOnError("not-found", nomad.node(id, { signal }));
       if (details === undefined) return;
       const node = details.attributes.get("unique.consul.name");
       const { meta } = details;
       const written = { ranks: ranksInMeta(meta), sides: sidesInMeta(meta), loanEndsAtMs: loanEndInMeta(meta) };
       this.#known.set(id, {
-        client: { id, node, pool, datacenter, isSchedulable: isReady && isEligible, isDraining, lastDrain, ...written },
+        client: {
+          id,
+          node,
+          name,
+          pool,
+          datacenter,
+          isSchedulable: isReady && isEligible,
+          isDraining,
+          lastDrain,
+          ...written,
+        },
         values: clientValues(entry, details),
         createIndex,
         modifyIndex,

@@ -21,6 +21,7 @@ import { selectClients } from "./policies/selected-clients.js";
 import type { Sites } from "../sites/site-latencies.js";
 import { decideForRanks, standingsOf } from "./standings.js";
 import type { TargetMoves, TargetState } from "./target-moves.js";
+import { trueSidesOf } from "../sites/true-sides.js";
 
 /** The limit for a target in the status, which has to fit into one KV value. Readers look a larger one up. */
 const MAX_PUBLISHED_PLACES = 16;
@@ -45,7 +46,7 @@ export class PolicyRanks {
   readonly damped: DampedRanks;
   #isTargetMissing = false;
   /** What the last round with a target saw, besides its moves. */
-  #seen: Pick<TargetState, "targets" | "isNear" | "dnsName"> = {};
+  #seen: Pick<TargetState, "targets" | "sides" | "isNear" | "dnsName"> = {};
   #outsiders: ReadonlySet<string> = new Set();
   /** Nomad has not yet shown these clients' ranks by this version of the policy. */
   #pending: { version: string; ids: ReadonlySet<string> } | undefined;
@@ -134,8 +135,10 @@ export class PolicyRanks {
     // Failovers are detected from the registered instances. Their locations would also change with the measurements.
     const isFailover = this.moves.observe(instances, atMs, nowMs);
     const dnsName = dnsNameOf(instances);
-    this.#seen = { targets, isNear: hasTarget(policies.spawn.policy), ...(dnsName && { dnsName }) };
-    damped.update(round, standingsOf(decision, warned), isFailover);
+    const standings = standingsOf(decision, warned);
+    const sides = trueSidesOf({ clients, nodes }, standings, targets);
+    this.#seen = { targets, sides, isNear: hasTarget(policies.spawn.policy), ...(dnsName && { dnsName }) };
+    damped.update(round, standings, isFailover);
     const ofTargets = targets.flatMap((target) => target.warnings);
     const warnings = noMatch ? [noMatch] : [...ofTargets, ...damped.warnings(clients)];
     const pendingClients = this.#countPending(hash, view.clients);

@@ -41,7 +41,6 @@ import { readWrittenPolicies } from "./policies/written-policies.js";
 const ROUND_INTERVAL_MS = 10_000;
 /** Nothing is written or moved by a view that is older than this, as after a pause of the process. */
 const MAX_VIEW_AGE_MS = 45_000;
-const NAME_ATTRIBUTE = "${node.unique.name}";
 const SHARED_POOL_WARNING =
   "Each Consul datacenter has its own best nodes, so the ranks do not choose between datacenters.";
 
@@ -265,10 +264,7 @@ export class RankKeeper {
       .filter(({ id }) => metadata.isReady(id))
       .flatMap((client) => this.#changeFor(client, retired, view) ?? []);
     const warnings = [...failingClients.warnings(), ...(metadata.isPoolShared(clients) ? [SHARED_POOL_WARNING] : [])];
-    const named = changes.map(({ client }) => ({
-      name: view.valuesOf(client.id)(NAME_ATTRIBUTE) ?? client.id,
-      ...client,
-    }));
+    const named = changes.map(({ client }) => ({ ...client, name: client.name ?? client.id }));
     try {
       this.#holds = await guard.check(named, signal);
     } catch (error) {

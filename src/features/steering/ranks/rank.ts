@@ -33,6 +33,8 @@ export interface RankedClient {
   id: string;
   /** The name of the client's Consul node. It is undefined if the client reports none. */
   node: string | undefined;
+  /** The client's name in Nomad. */
+  name?: string | undefined;
   pool: string;
   datacenter: string;
   /** The client is ready and eligible, so Nomad can place work on it. */

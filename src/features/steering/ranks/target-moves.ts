@@ -6,6 +6,7 @@ import { selectedInstances } from "../../../policy/evaluate/target-ends.js";
 import type { Instance, Instances } from "../../placement/targets/instance.js";
 import type { Target } from "../../placement/targets/target.js";
 import { ReplicaFilter } from "./primary-guard.js";
+import type { Side } from "./rank.js";
 
 /** A target that moves more often is flapping. */
 const QUICK_MOVES = { limit: 2, withinMs: 1_800_000 };
@@ -21,10 +22,12 @@ export interface TargetState {
   id: string | undefined;
   /** The target has just moved, and does not do so often. */
   isFollowedQuickly: boolean;
-  /** The service that moved last, and the Unix time of that. */
-  lastMove?: { selector: string; atMs: number };
+  /** The service that moved last, and the Unix time of that, and the place that it left. */
+  lastMove?: { selector: string; atMs: number; from?: Place };
   /** The places as of that observation. The published status can be a round older. */
   targets?: readonly Target[];
+  /** The side of each client as of that observation, by ID, whatever its rank (sites/true-sides.ts). */
+  sides?: ReadonlyMap<string, Side>;
   /** The target is flapping, and will have rested at this Unix time unless it moves again. */
   flapsUntilMs?: number;
   /** True if the policy keeps work near its target, unlike one that only compares prices. */
@@ -45,6 +48,8 @@ export const storedMoves = json.object({
   movedAtMs: json.array(json.time),
   /** The selector of the service that moved last. Release 0.13 does not store it. */
   moved: json.optional(json.text),
+  /** The place that it left. */
+  from: json.optional(place),
   /** True if the target was flapping at its last move. */
   wasFlapping: json.boolean,
 });
@@ -57,6 +62,7 @@ export class TargetMoves {
   /** The last move, and the latest ones in the half hour before it. */
   #moves: readonly { monoMs: number; unixMs: number }[] = [];
   #moved: string | undefined;
+  #from: Place | undefined;
   #wasFlapping = false;
 
   /**
@@ -79,6 +85,7 @@ export class TargetMoves {
       this.#id = hashOf(this.#placesBySelector);
     if (moved === undefined) return false;
     this.#moved = moved;
+    this.#from = before.get(moved)?.[0];
     const recent = this.#moves.filter((move) => monoMs - move.monoMs < QUICK_MOVES.withinMs).slice(-QUICK_MOVES.limit);
     this.#wasFlapping = recent.length === QUICK_MOVES.limit || this.state(monoMs).flapsUntilMs !== undefined;
     this.#moves = [...recent, { monoMs, unixMs: nowMs }];
@@ -87,7 +94,12 @@ export class TargetMoves {
 
   state(monoMs: number): TargetState {
     const last = this.#moves.at(-1) ?? { monoMs: -Infinity, unixMs: 0 };
-    const known = { id: this.#id, ...(this.#moved && { lastMove: { selector: this.#moved, atMs: last.unixMs } }) };
+    const lastMove = this.#moved && {
+      selector: this.#moved,
+      atMs: last.unixMs,
+      ...omitUndefined({ from: this.#from }),
+    };
+    const known = { id: this.#id, ...(lastMove && { lastMove }) };
     if (this.#wasFlapping && monoMs - last.monoMs < REST_MS)
       return { ...known, isFollowedQuickly: false, flapsUntilMs: last.unixMs + REST_MS };
     return { ...known, isFollowedQuickly: monoMs - last.monoMs < QUICK_FOR_MS };
@@ -109,18 +121,19 @@ export class TargetMoves {
       id: this.#id,
       targets,
       movedAtMs,
-      ...(this.#moved && { moved: this.#moved }),
+      ...omitUndefined({ moved: this.#moved, from: this.#from }),
       wasFlapping: this.#wasFlapping,
     };
   }
 
   /** Continues from an earlier leader's observations. A time in the future comes from a wrong clock, and is ignored. */
-  restore({ id, targets, movedAtMs, moved, wasFlapping }: StoredMoves, monoMs: number, nowMs: number): void {
+  restore({ id, targets, movedAtMs, moved, from, wasFlapping }: StoredMoves, monoMs: number, nowMs: number): void {
     const past = movedAtMs.filter((unixMs) => unixMs <= nowMs);
     this.#id = id;
     this.#placesBySelector = new Map(targets.map(({ selector, places }) => [selector, places]));
     this.#moves = past.map((unixMs) => ({ unixMs, monoMs: monoMs - (nowMs - unixMs) }));
     this.#moved = past.length === movedAtMs.length ? moved : undefined;
+    this.#from = from;
     this.#wasFlapping = wasFlapping && past.length === movedAtMs.length;
   }
 }

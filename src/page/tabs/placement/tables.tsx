@@ -102,7 +102,7 @@ export function MoveTable({ moves, filter }: { moves: readonly PageMove[]; filte
           </thead>
           <tbody>
             {rows.map(({ atMs, label, from, to, reason, outcome, look }) => (
-              <tr key={`${atMs} ${label}`} class={look === "failover" ? look : ""}>
+              <tr key={`${atMs} ${label}`} class={look === "event" ? look : ""}>
                 <td>{formatUtcTime(atMs, cluster.value?.atMs ?? atMs)}</td>
                 <td>{label}</td>
                 <td>{from}</td>

@@ -11,6 +11,7 @@ import { HoldingBack } from "./holding-back.js";
 import type { Loans } from "./loans.js";
 import { Marks } from "./marks.js";
 import { OneAtATime } from "./one-at-a-time.js";
+import { Outcomes } from "./outcomes.js";
 import { Rebalancing } from "./rebalancing.js";
 import { Safety, type Stop, UNNOTICED_MS } from "./safety.js";
 import { Sides } from "./sides.js";
@@ -24,6 +25,7 @@ export const PROPERTIES = [
   "holding back",
   "rebalancing",
   "marks",
+  "outcomes",
 ] as const;
 
 interface Violation {
@@ -40,6 +42,7 @@ export class Judge {
   readonly sides: Sides | undefined;
   readonly holdingBack: HoldingBack;
   readonly rebalancing: Rebalancing;
+  readonly outcomes: Outcomes;
   readonly #lossyAtMs = new Map<number, number>();
   readonly #failingClients: FailingClients;
   readonly #safety: Safety;
@@ -55,6 +58,7 @@ export class Judge {
     this.#oneAtATime = new OneAtATime(world);
     this.#marks = new Marks(world);
     this.rebalancing = new Rebalancing(world);
+    this.outcomes = new Outcomes(world);
     this.holdingBack = new HoldingBack(world);
     this.sides = world.scenario.zones && new Sides(world, this.holdingBack);
   }
@@ -67,6 +71,7 @@ export class Judge {
     this.sides?.observe();
     this.holdingBack.observe();
     this.rebalancing.observe();
+    this.report("outcomes", this.outcomes.observe());
     this.report("borrowed ranks", this.loans?.violations()[0]);
     if (timeline.nowMs % 10_000 === 0) void this.loans?.falseMiss().then((text) => this.report("borrowed ranks", text));
     for (const { index } of nomad.clients) {

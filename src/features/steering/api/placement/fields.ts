@@ -30,7 +30,7 @@ export interface PageRow extends Omit<GroupRow, "places"> {
   places: GroupRow["places"] | null;
 }
 
-/** A move of an allocation, or a failover of a policy's target. */
+/** A move of an allocation, or an event: a failover of a policy's target, a pause or its end. */
 export interface PageMove {
   atMs: number;
   label: string;
@@ -38,7 +38,7 @@ export interface PageMove {
   to: string | undefined;
   reason: string;
   outcome: string;
-  look: "bad" | "degraded" | "failover" | undefined;
+  look: "bad" | "degraded" | "event" | undefined;
 }
 
 /** Has the groups of one policy, and those without any. */

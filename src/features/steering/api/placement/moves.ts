@@ -1,6 +1,7 @@
-/** Makes the rows of the table of moves from the leader's history and its failovers. It does no I/O. */
+/** Makes the rows of the table of moves from the leader's history, its failovers and the pauses. It does no I/O. */
 import { selectorName } from "../../../../policy/file/service-selector.js";
 import { isArchiveKey } from "../../../placement/leader/ledger-key.js";
+import { type PauseEvent, pauseEventsIn } from "../../../placement/leader/pause-history.js";
 import type { StoredDocument } from "../../../placement/stored-records.js";
 import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
 import type { Ledger, LedgerAction } from "../../ledger.js";
@@ -24,8 +25,12 @@ const OUTCOME_WORDS: Readonly<Record<NonNullable<LedgerAction["outcome"]>, strin
 const STORED_SENTENCES =
   /^Allocation \S+ of job (?<job>.+), group .+?\.(?: (?<reason>(?:Its|Too) .+?)\.)?(?: The replacement landed on (?<to>.+?)(?:, which has rank \d)?\.)?$/;
 
-export function isMove({ what }: Pick<LedgerAction, "what">): boolean {
+function isMove({ what }: Pick<LedgerAction, "what">): boolean {
   return what === "moved" || what === "followed";
+}
+
+export function isInMoveTable(action: Pick<LedgerAction, "what">): boolean {
+  return isMove(action) || ["failover", "paused", "resumed"].includes(action.what);
 }
 
 /** The newest row comes first. `labels` has the label of each group in the table of jobs, by groupKey(). */
@@ -38,6 +43,7 @@ export function movesOf(
   const actions = [...withArchive(valueOf(isArchiveKey), ledger?.actions ?? []), ...(ledger?.following?.dryRuns ?? [])];
   return [
     ...parseFailovers(valueOf(isFailoversKey)).map(failoverRow),
+    ...pauseEventsIn(documents).map(pauseRow),
     ...actions.filter(isMove).map((action) => moveRow(action, labels)),
   ]
     .sort((a, b) => b.atMs - a.atMs)
@@ -61,15 +67,21 @@ function moveRow(action: LedgerAction, labels: ReadonlyMap<string, string>): Pag
 
 /** Only the first line of the outcome is shown, because the others can quote a job file. */
 function failoverRow(failover: Failover, index: number, all: readonly Failover[]): PageMove {
-  const { selector, movedAtMs, node, count, outcome } = failover;
+  const { selector, movedAtMs, node, count, from, to = node, wasPaused, outcome } = failover;
+  const open = wasPaused ? "Not settled yet. A pause held up the moves." : "Not settled yet.";
   const before = all.slice(0, index).findLast((one) => one.selector === selector);
   return {
     atMs: movedAtMs,
     label: selectorName(selector),
-    from: count === 1 && before?.node !== node ? before?.node : undefined,
-    to: node,
-    reason: count > 1 ? `${count} failovers` : "failover",
-    outcome: outcome === undefined ? "not settled yet" : (outcome.lines[0]?.replace(/\.$/, "") ?? "no job follows it"),
-    look: "failover",
+    from: from ?? (count === 1 && before?.node !== node ? before?.node : undefined),
+    to,
+    reason: count > 1 && from === undefined ? `${count} failovers` : "failover",
+    outcome: outcome === undefined ? open : (outcome.interim ?? outcome.lines[0] ?? "No job follows it."),
+    look: "event",
   };
+}
+
+function pauseRow({ atMs, what, reason: outcome }: PauseEvent): PageMove {
+  const reason = what === "paused" ? "pause" : "end of pause";
+  return { atMs, label: "all jobs", from: undefined, to: undefined, reason, outcome, look: "event" };
 }

@@ -40,8 +40,8 @@ export function rankOf({ ranks }: RankedClient, policy: string): Rank | undefine
   return policy === NO_POLICY ? RANK.noData : ranks.get(policy);
 }
 
-export function nameOf({ node, id }: RankedClient): string {
-  return node ?? id.slice(0, 8);
+export function nameOf({ node, name, id }: RankedClient): string {
+  return node ?? name ?? id.slice(0, 8);
 }
 
 export function followModeOf(group: MovableGroup): MoveMode | undefined {

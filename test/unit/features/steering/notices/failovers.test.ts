@@ -1,3 +1,4 @@
+import type { GroupAllocation } from "../../../../../src/agents/nomad/steering/allocations.js";
 import { failoverLines, readFailovers } from "../../../../../src/features/placement/targets/stored-failovers.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
@@ -6,7 +7,8 @@ import { MoveLimit } from "../../../../../src/features/steering/moves/move-limit
 import type { Stay } from "../../../../../src/features/steering/moves/stay.js";
 import type { StayReason } from "../../../../../src/features/steering/moves/stay-reason.js";
 import { Failovers } from "../../../../../src/features/steering/notices/failovers.js";
-import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
+import { healthyAffinity, rankAffinities, sideSpread } from "../../../../../src/features/steering/ranks/blocks.js";
+import type { Rank } from "../../../../../src/features/steering/ranks/rank.js";
 import { dueNotices, readNotices } from "../../../../../src/features/steering/notices/stored-notices.js";
 import { MINUTE_MS, type Scenario } from "../../../../harness/controller-runs/generate.js";
 import {
@@ -19,14 +21,15 @@ import { KvStore } from "../../../../harness/kv-store.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 
 interface World {
-  stays?: Stay[];
-  /** The stays of the first round. */
-  firstStays?: Stay[];
-  /** The count of each following job. */
-  jobs?: Record<string, number>;
+  /** The nodes of each following job. Nodes 1 to 3 are near the target, and nodes 4 to 6 are far. */
+  jobs?: Record<string, number[]>;
   /** Further fields of each job's group. */
   more?: object;
   hosts?: string[];
+  stays?: Stay[];
+  /** The ranks of the six nodes. */
+  ranks?: Rank[];
+  isNearEligible?: boolean;
   areRanksShown?: boolean;
 }
 
@@ -46,7 +49,8 @@ async function play(minutes: number, change: Partial<TargetChange>, more: Partia
   }));
   const scenario = { ...base, groups, quietAtMs: FAILOVER.atMs + minutes * MINUTE_MS, ...more };
   const plain = { isDnsName: false, failover: FAILOVER, returnsAfterMs: undefined, leaderDiesAtMs: undefined };
-  const { consul } = await playTargetChange({ scenario, ...plain, ...change });
+  const { consul, violations } = await playTargetChange({ scenario, ...plain, ...change });
+  expect(violations.filter((text) => text.startsWith("outcomes"))).toEqual([]);
   const { failovers } = await readFailovers(consul, "dc1");
   return {
     failovers,
@@ -62,7 +66,9 @@ describe("Failovers in two whole controllers", () => {
     async (leaderDiesAtMs) => {
       const { texts, notices, actions } = await play(8, { leaderDiesAtMs });
       expect(texts).toEqual([
-        expect.stringMatching(/^db has moved, and is now on node-5, in zone-1\. 2 of 2 jobs followed within [2-5] min/),
+        expect.stringMatching(
+          /^db has moved from node-1, and is now on node-5, in zone-1\. 2 of 2 jobs followed within [2-5] min/,
+        ),
       ]);
       expect(notices).toEqual([]);
       const [failover, ...moves] = actions;
@@ -73,14 +79,31 @@ describe("Failovers in two whole controllers", () => {
     },
   );
 
-  test("joins a further failover, and lists it with the time of the last move", async () => {
-    const { texts, actions, failovers } = await play(6, { returnsAfterMs: 45_000 });
+  test("keeps a switchover and its return during a pause, and lists the pause and its end", async () => {
+    const faults = [{ kind: "operator's pause", seed: 1, atMs: 4 * MINUTE_MS, forMs: 6 * MINUTE_MS }] as const;
+    const { texts, actions, failovers } = await play(7, { returnsAfterMs: 150_000 }, { faults: [...faults] });
     expect(texts).toEqual([
-      expect.stringMatching(/^db has moved 2 times, and is now on node-1, in zone-0\. 2 of 2 jobs followed/),
+      "db has moved from node-1, and is now on node-5, in zone-1. " +
+        "0 of 2 jobs followed before the next failover. A pause held up the moves.",
+      "db has moved 2 times, last from node-5, and is now on node-1, in zone-0. No job needed to move.",
     ]);
-    const listed = actions.find(({ what }) => what === "failover")!;
-    expect(listed.node).toBe("node-1");
-    expect(listed.atMs - failovers[0]!.sinceMs).toBeGreaterThan(30_000);
+    // Only an outcome with lines is sent as a message.
+    expect(failovers.map(({ outcome }) => outcome?.lines.length)).toEqual([0, 1]);
+    expect(actions.map(({ what, node }) => `${what} ${node}`)).toEqual([
+      "paused *",
+      "failover node-5",
+      "failover node-1",
+      "resumed *",
+    ]);
+  });
+
+  test("corrects the outcome if the jobs follow after a long pause, under another leader", async () => {
+    const faults = [{ kind: "operator's pause", seed: 1, atMs: 4 * MINUTE_MS, forMs: 33 * MINUTE_MS }] as const;
+    const { texts, failovers } = await play(43, { leaderDiesAtMs: 36 * MINUTE_MS }, { faults: [...faults] });
+    expect(texts).toEqual([
+      expect.stringMatching(/ 2 of 2 jobs followed within [34]\d min\. A pause held up the moves\.$/),
+    ]);
+    expect(failovers[0]?.movers).toEqual([]);
   });
 
   test("names the jobs that find no room, which also cause a notice after half an hour", async () => {
@@ -94,78 +117,151 @@ describe("Failovers in two whole controllers", () => {
   });
 });
 
-describe("Failovers with given stays", () => {
+describe("Failovers with given places", () => {
   const SELECTOR = "ledger[tag=rw]";
-  const lagging = (reason: StayReason): Stay[] => [
-    { namespace: "default", jobId: "till", allocationId: "till-0", group: "web", goal: "near", policy: "near", reason },
+  const [NEAR, FAR] = [
+    [1, 2, 3],
+    [4, 5, 6],
+  ];
+  const SPREAD = { Affinities: [healthyAffinity("near")], Spreads: [sideSpread("near")] };
+  const staying = (reason: StayReason, allocationId = "till-0"): Stay[] => [
+    { namespace: "default", jobId: "till", group: "g", allocationId, goal: "near", policy: "near", reason },
   ];
 
-  /** Two policies share the target, which has just moved. Returns the stored lines after these minutes. */
-  async function linesAfter(minutes: number, world: World = {}) {
-    const { stays = [], jobs = { till: 3 }, more, hosts = ["sql-9"], areRanksShown = true } = world;
-    const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(3)];
+  /** Two policies share the target, which has just moved. The test can change the `world` between two passes. */
+  async function failOver(world: World) {
+    const { jobs = { till: NEAR }, more, hosts = ["sql-9"] } = world;
+    const [consul, clock, model] = [new KvStore(), manualClock(), new EligibilityModel(6)];
     const group = { Affinities: rankAffinities("near"), ...more };
-    for (const [id, count] of Object.entries(jobs))
-      model.addJobOnNodes(id, [1, 2, 3].slice(0, count), { followsRanks: true, group });
+    for (const [id, nodes] of Object.entries(jobs)) model.addJobOnNodes(id, nodes, { followsRanks: true, group });
     const following = new MovableJobs({ nomad: model.nomad(), clock });
-    await following.list(false, signal);
+    await following.list(signal);
     clock.ms += 1_000;
-    const lastMove = { selector: SELECTOR, atMs: clock.nowMs() };
+    const lastMove = { selector: SELECTOR, atMs: clock.nowMs(), from: { node: "client-6" } };
     const places = hosts.map((node) => ({ node, zone: "west", how: "sidecar" as const, standIns: [] }));
     const targets = [{ selector: SELECTOR, places, warnings: [] }];
+    const sides = new Map([...NEAR, ...FAR].map((node) => [`client-${node}`, node < 4 ? "near" : "far"] as const));
+    const allocationOn = (jobId: string) => (node: number, i: number) =>
+      ({
+        id: `${jobId}-${i}`,
+        group: "g",
+        clientId: `client-${node}`,
+        isLive: true,
+        status: "running",
+      }) as GroupAllocation;
     const failovers = new Failovers({
       consul,
       clock,
-      planner: {
-        jobs: following,
-        stays: () => (clock.nowMs() === lastMove.atMs && world.firstStays) || stays,
-        limit: new MoveLimit(),
-      },
+      nomad: { allocations: async ({ jobId }) => (world.jobs ?? jobs)[jobId]!.map(allocationOn(jobId)) },
+      planner: { jobs: following, stays: () => world.stays ?? [], limit: new MoveLimit() },
+      clients: () =>
+        (world.ranks ?? ([1, 1, 1, 3, 3, 3] as const)).map((rank, i) => ({
+          id: `client-${i + 1}`,
+          node: undefined,
+          name: `worker-${i + 1}`,
+          pool: "default",
+          datacenter: "dc1",
+          isSchedulable: i >= NEAR.length || world.isNearEligible !== false,
+          ranks: new Map([["near", rank]]),
+        })),
       rankStatus: () => ["near", "near-compute", "frozen"].map((policy) => ({ policy, warnings: [] })),
-      targetOf: (policy) => (policy === "frozen" ? undefined : { id: "1", isFollowedQuickly: true, lastMove, targets }),
-      areRanksShown: () => areRanksShown,
+      targetOf: (policy) =>
+        policy === "frozen" ? undefined : { id: "1", isFollowedQuickly: true, lastMove, targets, sides },
+      areRanksShown: () => world.areRanksShown !== false,
       leads: () => "dc1",
       stillLeads: async () => true,
     });
-    for (const endMs = clock.ms + minutes * MINUTE_MS; clock.ms < endMs; clock.ms += 20_000)
-      await failovers.round(signal);
-    return (await readFailovers(consul, "dc1")).failovers.map(({ outcome }) => outcome?.lines ?? "open");
+    /** Returns the stored failover after these further minutes. */
+    return async (minutes: number) => {
+      for (const endMs = clock.ms + minutes * MINUTE_MS; clock.ms < endMs; clock.ms += 20_000)
+        await failovers.round(signal);
+      return (await readFailovers(consul, "dc1")).failovers[0];
+    };
   }
 
+  const behind = (reason: RegExp) => ["0 of 1 job followed.", expect.stringMatching(reason)];
+
   test.each<[string, number, World, unknown[]]>([
-    ["no job has to move", 1, {}, ["1 of 1 job followed, without a move by IBRL."]],
+    ["the job runs near already", 1, {}, ["No job needed to move."]],
+    ["half of a spread job does", 1, { jobs: { till: [1, 2, 4, 5] }, more: SPREAD }, ["No job needed to move."]],
+    ["a job that cannot move does", 1, { jobs: { till: [1] } }, ["No job needed to move."]],
+    [
+      "the job's own rules keep one allocation far",
+      1,
+      { jobs: { till: [4, 1, 2] }, stays: staying({ code: "better-nodes-taken" }) },
+      ["No job needed to move."],
+    ],
     ["no job follows", 1, { jobs: {} }, []],
+    ["the ranks tie", 5, { jobs: { till: FAR }, ranks: [1, 1, 1, 1, 1, 1] }, behind(/planned no move/)],
+    [
+      "the near clients are ineligible",
+      5,
+      { jobs: { till: FAR }, ranks: [1, 1, 1, 1, 1, 1], isNearEligible: false },
+      behind(/^till did not: No healthy client near/),
+    ],
+    [
+      "a spread job has an allocation on a client with rank 5",
+      5,
+      { jobs: { till: [4, 5, 1] }, more: SPREAD, ranks: [1, 1, 1, 3, 5, 3], stays: staying({ code: "far-by-design" }) },
+      behind(/rank 5/),
+    ],
     [
       "a job file ties a job down",
       5,
-      { jobs: { till: 3, cron: 1 } },
-      ["1 of 2 jobs followed, without a move by IBRL.", expect.stringMatching(/^cron did not: A single allocation/)],
+      { jobs: { till: NEAR, cron: [4] } },
+      ["0 of 1 job followed. 1 more needed no move.", expect.stringMatching(/^cron did not: A single allocation/)],
     ],
     [
       "a job's data would stay behind",
       5,
-      { more: { Volumes: { receipts: { Type: "host" } } } },
-      ["0 of 1 job followed.", expect.stringMatching(/^till did not: The data of the host volume "receipts"/)],
+      { jobs: { till: FAR }, more: { Volumes: { receipts: { Type: "host" } } } },
+      behind(/^till did not: The data of the host volume "receipts"/),
     ],
     [
       "the moves are paused",
       30,
-      { stays: lagging({ code: "paused" }) },
-      ["0 of 1 job followed.", "till did not: An operator has paused all moves."],
+      { jobs: { till: FAR }, stays: staying({ code: "paused" }) },
+      ["0 of 1 job followed. A pause held up the moves.", "till did not: An operator has paused all moves."],
     ],
     ["the ranks are not written", 30, { areRanksShown: false }, [expect.stringContaining("not up to date")]],
-  ])("if %s, has one outcome after %i min", async (_, minutes, world, lines) => {
-    expect(await linesAfter(minutes, world)).toEqual(["open"]);
-    expect(await linesAfter(minutes + 1, world)).toEqual([lines]);
+  ])("if %s, has an outcome after %i min", async (_, minutes, world, lines) => {
+    const pass = await failOver(world);
+    expect(await pass(minutes)).not.toHaveProperty("outcome");
+    expect((await pass(1))?.outcome?.lines).toEqual(lines);
   });
 
-  test("does not say how soon a job followed that only waited for the new ranks", async () => {
-    const after = (code: "ranks-changing" | "queued") => linesAfter(3, { firstStays: lagging({ code }) });
-    expect(await after("ranks-changing")).toEqual([["1 of 1 job followed, without a move by IBRL."]]);
-    expect(await after("queued")).toEqual([["1 of 1 job followed within 20 s."]]);
+  test.each([
+    [NEAR, NEAR, "No job needed to move."],
+    [FAR, NEAR, "1 of 1 job followed within 1 min."],
+    [FAR, FAR, "0 of 1 job followed."],
+  ])("judges a job that ran on %j and then on %j by its places, once its wait has ended", async (first, last, line) => {
+    const world: World = { jobs: { till: first }, stays: staying({ code: "queued" }) };
+    const pass = await failOver(world);
+    await pass(1);
+    Object.assign(world, { jobs: { till: last }, stays: [] });
+    expect((await pass(6))?.outcome?.lines[0]).toBe(line);
+  });
+
+  test("corrects the outcome for each job that follows late, and sends it again when no job is moving", async () => {
+    const world: World = { jobs: { cart: FAR, till: FAR } };
+    const pass = await failOver(world);
+    const first = (await pass(10))?.outcome;
+    Object.assign(world, { jobs: { cart: NEAR, till: FAR }, stays: staying({ code: "queued" }) });
+    expect((await pass(2))?.outcome).toEqual({
+      atMs: first?.atMs,
+      lines: ["1 of 2 jobs followed within 10 min.", expect.stringMatching(/^till did not/)],
+    });
+    Object.assign(world, { jobs: { cart: NEAR, till: NEAR }, stays: [] });
+    const last = await pass(2);
+    expect(last).toMatchObject({ movers: [], outcome: { lines: ["2 of 2 jobs followed within 12 min."] } });
+    expect(last?.outcome?.atMs).toBeGreaterThan(first!.atMs);
+  });
+
+  test("names the clients of a service in Nomad's registry, which knows only their IDs", async () => {
+    expect(await (await failOver({ hosts: ["client-2"] }))(1)).toMatchObject({ from: "worker-6", node: "worker-2" });
   });
 
   test("records nothing for a service on several hosts", async () => {
-    expect(await linesAfter(2, { hosts: ["sql-8", "sql-9"] })).toEqual([]);
+    expect(await (await failOver({ hosts: ["sql-8", "sql-9"] }))(2)).toBeUndefined();
   });
 });

@@ -216,9 +216,9 @@ describe("PlacementReader", () => {
     const { moves } = await setUp({ ledger: { actions }, failovers }).read();
     expect(moves.map(({ label, from, to, reason, outcome: result }) => [label, from, to, reason, result])).toEqual([
       ["shop/api", "node-1", "node-3", "uneven spread", "replacement failed"],
-      ["primary.postgres", "node-4", "node-2", "failover", "not settled yet"],
+      ["primary.postgres", "node-4", "node-2", "failover", "Not settled yet."],
       ["api", "node-1", "node-3", "too few near the target", "done"],
-      ["primary.postgres", undefined, "node-4", "failover", "1 of 2 jobs followed within 50 s"],
+      ["primary.postgres", undefined, "node-4", "failover", "1 of 2 jobs followed within 50 s."],
       ["shop/cart.v2", "node-1", "node-4", "Its node had rank 3 by policy near-db", "unknown"],
       ["shop/cart.v2", "node-1", undefined, "network fault", "unknown"],
     ]);

@@ -1,0 +1,57 @@
+/** Keeps the tally of the jobs that follow a failover, and puts it into words. It does no I/O. */
+import { jobKey } from "../../../agents/nomad/job-name.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
+import { formatTimeSpan } from "../../../base/text/time-text.js";
+import type { Failover } from "../../placement/targets/stored-failovers.js";
+import { jobText } from "../moves/move-step.js";
+import type { JobProgress } from "./follow-progress.js";
+
+/** These limits keep the value small for the sidecar that polls it. */
+const MAX_NAMED_JOBS = 5;
+const MAX_REASON_LENGTH = 300;
+
+export function isBehind({ doneAtMs }: Failover["movers"][number]): boolean {
+  return doneAtMs === undefined;
+}
+
+/**
+ * Returns the `movers` with the news of these jobs. A job that is in its place on the same clients as before has not
+ * followed, but needed no move, and leaves the list.
+ */
+export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], nowMs: number): Failover["movers"] {
+  const byKey = new Map(movers.map((one) => [one.key, one]));
+  for (const job of jobs) {
+    const key = jobKey(job);
+    const known = byKey.get(key);
+    if (job.state !== "placed") byKey.set(key, { key, ...omitUndefined({ places: (known ?? job).places }) });
+    else if (known === undefined || known.places === job.places) byKey.delete(key);
+    else byKey.set(key, { ...known, doneAtMs: known.doneAtMs ?? nowMs });
+  }
+  return [...byKey.values()];
+}
+
+/** Returns the outcome's first line, which quotes no job file. `deadline` is a phrase such as `before the next failover`. */
+export function summaryOf({ movers, unmoved = 0, wasPaused, movedAtMs, count }: Failover, deadline?: string): string {
+  if (movers.length === 0) return "No job needed to move.";
+  const times = movers.flatMap(({ doneAtMs }) => doneAtMs ?? []);
+  const took = formatTimeSpan(Math.ceil((Math.max(...times) - movedAtMs) / 1_000) * 1_000);
+  const when = deadline ?? (times.length > 0 && `within ${took}${count > 1 ? " of the last move" : ""}`);
+  return [
+    `${times.length} of ${movers.length} ${movers.length === 1 ? "job" : "jobs"} followed${when ? ` ${when}` : ""}.`,
+    ...(unmoved > 0 ? [`${unmoved} more needed no move.`] : []),
+    ...(wasPaused ? ["A pause held up the moves."] : []),
+  ].join(" ");
+}
+
+/** `jobs` must have all that are behind. */
+export function outcomeLines(failover: Failover, jobs: readonly JobProgress[]): string[] {
+  const behind = jobs.flatMap((job) => (job.reason === undefined ? [] : { name: jobText(job), reason: job.reason }));
+  const more = behind.length - MAX_NAMED_JOBS;
+  return [
+    summaryOf(failover),
+    ...behind
+      .slice(0, MAX_NAMED_JOBS)
+      .map(({ name, reason }) => `${name} did not: ${reason.slice(0, MAX_REASON_LENGTH)}`),
+    ...(more > 0 ? [`And ${more} more did not.`] : []),
+  ];
+}
