@@ -7,8 +7,10 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import axe from "axe-core";
 import type { Browser, BrowserContext, BrowserContextOptions, CDPSession, Page, Route } from "playwright-core";
+import { formatUtcTime } from "../../src/base/text/time-text.js";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
+import { actionOf } from "../../src/features/steering/moves/move-step.js";
 import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../harness/browser.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
@@ -800,12 +802,67 @@ describe("web UI, tab Placement", () => {
         await openTab(page);
         await heading(
           page,
-          "Moves are paused. 2 of 3 allocations run beside primary.postgres in zone-b. One job is blocked.",
+          `${id} is blocked. Moves are paused. 2 of 3 allocations run beside primary.postgres in zone-b.`,
         );
         await page.getByText(/^Moves are paused until/).waitFor();
         await page.getByRole("row", { name: id }).getByText("blocked: no room").waitFor();
+        await page.getByText(/^Add a client, or free CPU/).waitFor();
         expect(await page.locator(".allocations li").allInnerTexts()).toEqual([id, id, id]);
         expect(await page.locator(".placement :is(img, i)").count()).toBe(0);
+      },
+    );
+  }, 120_000);
+
+  test("leads with a failed move and an uneven job beside a policy, and finds a failover by its time", async () => {
+    const group = { EphemeralDisk: { Sticky: true } };
+    const jobs = [
+      api,
+      { id: "archive", hosts: [1, 3], policy: null, group },
+      { id: "mail", hosts: [1, 2], policy: null },
+      { id: "search", hosts: [1, 2], policy: null, meta: {} },
+    ];
+    const move = { ...firstMove(api), goal: "near", hasFailed: true };
+    const ledger = {
+      replacing: [move],
+      actions: [{ ...actionOf(move, false), destination: "node-4", outcome: "failed" as const }],
+    };
+    const movedAtMs = NOW_MS - 2_000_000;
+    const failover = { selector: "postgres[tag=primary]", policies: [], count: 1, place: "in zone-b", movers: [] };
+    const outcome = { atMs: NOW_MS, lines: ["0 of 1 job followed. 2 more needed no move. A pause held up the moves."] };
+    const failovers = [{ ...failover, sinceMs: movedAtMs, movedAtMs, from: "node-1", node: "node-4", outcome }];
+    const pauses = [{ sinceMs: movedAtMs - 60_000, untilMs: NOW_MS + 3_600_000, endedAtMs: NOW_MS - 60_000 }];
+    const racks = ["zone-a", "zone-a", "zone-b", "zone-b"];
+    await withPage(
+      inTwoZones({
+        jobs: [...jobs, { id: "web", hosts: [1, 3], policy: null }],
+        racks,
+        selected: ["default"],
+        ledger,
+        failovers,
+        pauses,
+      }),
+      async (page) => {
+        await openTab(page);
+        await heading(
+          page,
+          "A move of api has failed. search and mail are uneven. 3 of 3 allocations run beside primary.postgres in zone-b.",
+        );
+        expect(await page.locator(".moves td:nth-child(5)").allInnerTexts()).toEqual([
+          "too few near the database",
+          "end of pause",
+          "failover",
+          "pause",
+        ]);
+        await savePicture(page, "placement-needs-a-person");
+        await expectAccessible(page);
+        await page.getByRole("searchbox").fill(formatUtcTime(movedAtMs, NOW_MS));
+        expect(await page.locator(".moves td:is(:nth-child(3), :nth-child(4))").allInnerTexts()).toEqual([
+          "node-1",
+          "node-4",
+        ]);
+        await page.getByRole("searchbox").fill("");
+        await page.setViewportSize({ width: 390, height: 800 });
+        await savePicture(page, "placement-needs-a-person-phone");
       },
     );
   }, 120_000);
@@ -815,8 +872,8 @@ describe("web UI, tab Placement", () => {
       await page.getByRole("tab", { name: "Faults" }).click();
       await page.getByRole("link", { name: "See which allocations IBRL has moved" }).click();
       expect(await isInSight(page.getByRole("heading", { name: "Moves 50" }))).toBe(true);
-      await heading(page, "180 of 200 rebalanced jobs are even. 4 jobs are blocked.");
-      const states = await page.locator(".jobs td:last-child").allInnerTexts();
+      await heading(page, "4 jobs are blocked. 20 jobs are uneven.");
+      const states = await page.locator(".jobs tr:not(.remedy) td:last-child").allInnerTexts();
       expect(states.slice(3, 5)).toEqual(["blocked: sticky disk", "waits: no move planned"]);
       await expectAccessible(page);
       await page.getByRole("searchbox").fill("job-47");
@@ -824,7 +881,7 @@ describe("web UI, tab Placement", () => {
         "job-47",
         "job-47",
         "job-47",
-        "zone-a 1, zone-b 1",
+        "zone-a: 1, zone-b: 1",
         "even",
         "nothing to do",
       ]);

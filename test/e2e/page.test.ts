@@ -170,7 +170,9 @@ describe("web UI: with a server, an ineligible client and two namespaces", () =>
   };
   const viaSidecar = (...args: string[]) => cli(...args, "--grpc-addr", node(0).sidecar?.grpcAddr ?? "");
   const rowsOnPage = async (table: string) =>
-    (await page.locator(`${table} tbody tr`).allInnerTexts()).map((row) => row.split("\t").map((cell) => cell.trim()));
+    (await page.locator(`${table} tbody tr:not(.remedy)`).allInnerTexts()).map((row) =>
+      row.split("\t").map((cell) => cell.trim()),
+    );
   /** Returns the rows of the table that has this heading. Cells are at least two spaces apart. */
   const rowsInText = (text: string, heading: string) =>
     (text.slice(text.indexOf(heading)).split("\n\n")[0] ?? "")
@@ -229,12 +231,13 @@ describe("web UI: with a server, an ineligible client and two namespaces", () =>
     await eventuallyAgree(async () => {
       const shown = await rowsOnPage(".jobs");
       expect(shown).toEqual([
-        ["shop/video", "node-2 2, node-3 0", "uneven", "blocked: sticky disk"],
-        ["shop/cart", "node-2 2, node-3 0", "uneven", expect.stringMatching(/^(moves|waits)/)],
-        ["video", "node-2 1, node-3 1", "even", "nothing to do"],
+        ["shop/video", "node-2: 2, node-3: 0", "uneven", "blocked: sticky disk"],
+        ["shop/cart", "node-2: 2, node-3: 0", "uneven", expect.stringMatching(/^(moves|waits)/)],
+        ["video", "node-2: 1, node-3: 1", "even", "nothing to do"],
       ]);
       const printed = rowsInText(await cli("cluster", "explain", "--consul"), "JOB");
-      expect(printed.map(([job, _group, ...cells]) => [job, ...cells])).toEqual(shown);
+      const withColons = (places = "") => places.replaceAll(/ (?=\d)/g, ": ");
+      expect(printed.map(([job, _group, places, ...cells]) => [job, withColons(places), ...cells])).toEqual(shown);
     });
     await picture("placement");
     await openTab("Nodes");

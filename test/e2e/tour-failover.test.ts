@@ -34,7 +34,7 @@ testUnless(missing("chromium"))(
         .waitFor();
       await see("2 of 3 allocations run beside primary.postgres in zone-b.");
       await page
-        .locator(".moves tr", { hasText: /api.*too few near the target/ })
+        .locator(".moves tr", { hasText: /api.*too few near the database/ })
         .first()
         .waitFor();
       await page.locator(".moves tr", { hasText: /primary\.postgres.*failover/ }).waitFor();

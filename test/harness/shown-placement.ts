@@ -10,6 +10,7 @@ import type { NodeState } from "../../src/beacon/records/record.js";
 import { leaderLockKey } from "../../src/features/placement/leader/leader-lock.js";
 import { ledgerKey } from "../../src/features/placement/leader/ledger-key.js";
 import { pauseKey } from "../../src/features/placement/leader/pause.js";
+import { pauseHistoryKey } from "../../src/features/placement/leader/pause-history.js";
 import { storedRecordsInConsul } from "../../src/features/placement/stored-records.js";
 import { type Failover, failoversKey } from "../../src/features/placement/targets/stored-failovers.js";
 import { type AllocationMove, encodeLedger, type Ledger } from "../../src/features/steering/ledger.js";
@@ -51,6 +52,7 @@ export interface ShownPlacement {
   failovers?: readonly Failover[];
   ledger?: Partial<Ledger>;
   pausedUntilMs?: number;
+  pauses?: readonly { sinceMs: number; untilMs: number; endedAtMs?: number }[];
   hostWithoutNomad?: number;
   /** The paths for which Nomad refuses the token. */
   refused?: RegExp;
@@ -157,11 +159,12 @@ function jobDocument({ id, hosts, count = hosts.length, policy = "near-db", meta
   });
 }
 
-function leaderDocuments({ statuses, selected = [], failovers, ledger, pausedUntilMs }: ShownPlacement) {
+function leaderDocuments({ statuses, selected = [], failovers, ledger, pausedUntilMs, pauses }: ShownPlacement) {
   const selection = { ...NO_SELECTION, include: selected };
   return Object.entries({
     [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, selection, pausedUntilMs }),
     [failoversKey("dc1")]: JSON.stringify({ failovers }),
+    [pauseHistoryKey("dc1")]: JSON.stringify({ pauses }),
     [ledgerKey("dc1")]: encodeLedger({ notes: [], moves: [], actions: [], ...ledger }),
     [pauseKey("dc1")]: JSON.stringify({ v: 1, untilMs: pausedUntilMs }),
   }).map(([name, text]) => ({ name, value: Buffer.from(text) }));

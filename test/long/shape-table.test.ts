@@ -39,7 +39,7 @@ describe("all shapes side by side", () => {
     const list = await lab.run("hypercore cluster explain");
     process.stderr.write(list);
     expect(list).toMatch(/^plain .* nothing to do$/m);
-    expect(list.match(/^\S+(?= +app .* (blocked: .*|turned off)$)/gm)?.sort()).toEqual([
+    expect(list.match(/^\S+(?= +app .* ((blocked|cannot move): .*|turned off)$)/gm)?.sort()).toEqual([
       "bare-mesh",
       "before-listed",
       "before-tolerated",

@@ -26,11 +26,14 @@ export function formatDuration(ms: number): string {
   return `${Math.max(0, Math.floor(ms / size))} ${unit}`;
 }
 
-/** Formats how long something lasted. A count below 5 also gets the next unit: `1 min 48 s`, `2 h 5 min`, `14 min`. */
-export function formatTimeSpan(ms: number): string {
+/**
+ * Formats how long something lasted. A count below 5 also gets the next unit: `1 min 48 s`, `2 h 5 min`, `14 min`. With
+ * `isExact`, any count does.
+ */
+export function formatTimeSpan(ms: number, { isExact = false } = {}): string {
   const index = DURATION_UNITS.findIndex(([, size]) => ms >= size);
   const [size = 1, next = Infinity] = [index, index + 1].map((i) => DURATION_UNITS[i]?.[1]);
-  const hasRest = index >= 0 && ms < 5 * size && ms % size >= next;
+  const hasRest = index >= 0 && (isExact || ms < 5 * size) && ms % size >= next;
   return hasRest ? `${formatDuration(ms)} ${formatDuration(ms % size)}` : formatDuration(ms);
 }
 

@@ -1,5 +1,5 @@
 /** Has the words for a pause of IBRL's moves, which the status line and the commands share. Pure. */
-import { formatTimeSpan } from "../../../base/text/time-text.js";
+import { formatTimeSpan, HOUR_MS } from "../../../base/text/time-text.js";
 
 export interface PauseStatus {
   untilMs: number;
@@ -9,7 +9,9 @@ export interface PauseStatus {
 
 export function pauseText({ untilMs, isConfirmed }: PauseStatus, nowMs: number): string {
   const end = new Date(untilMs).toISOString();
-  const until = `until ${end.slice(0, 10)} ${end.slice(11, 19)} UTC (${formatTimeSpan(untilMs - nowMs)} from now)`;
+  const leftMs = untilMs - nowMs;
+  const left = formatTimeSpan(leftMs, { isExact: leftMs >= HOUR_MS });
+  const until = `until ${end.slice(0, 10)} ${end.slice(11, 19)} UTC (${left} from now)`;
   return isConfirmed
     ? `Moves are paused ${until}. \`hypercore cluster resume\` ends the pause.`
     : `Warning: no placement leader has confirmed the pause ${until}, so allocations may still move. ` +

@@ -8,6 +8,7 @@ import type { GroupExplanation, JobExplanation } from "../../../features/steerin
 import { placesOf, urgencyOf, wouldGainFromMove } from "../../../features/steering/explain/row/row.js";
 import {
   BALANCE_WORDS,
+  isBlocked,
   isRemarkable,
   nearnessText,
   placesText,
@@ -63,9 +64,12 @@ const COLUMNS: Columns<Row> = {
     shrinkOrder: 2,
     wraps: true,
     cell: ({ group }) => stateCell(group),
-    color: (_, { group }) => (group.state?.code === "blocked" || group.keyWarnings.length > 0 ? RED : undefined),
+    color: (_, { group }) => (isBlocked(group.state) || group.keyWarnings.length > 0 ? RED : undefined),
   },
 };
+
+/** These waits can last until a person acts. */
+const LASTING_WAITS = ["unhealthy", "no-near-client", "unranked-node"];
 
 const NO_JOBS = "Nomad has no service job. With ACLs, it shows only the jobs that NOMAD_TOKEN may read.";
 /** Matches a name such as eu-west-1a or zone-b, without its last letter. */
@@ -184,7 +188,8 @@ function remediesFor(group: GroupExplanation): Remedy[] {
   const remedies = group.keyWarnings.map(({ summary, text }) => ({ heading: summary, text }));
   const add = (heading: string, text: string | null | undefined) => text && remedies.push({ heading, text });
   const { code = "", text } = state?.reason ?? {};
-  if (state?.code === "blocked" ? code !== "ranks-mismatch" : code === "unhealthy") add(reasonWords(code), text);
+  if (state?.code === "blocked" ? code !== "ranks-mismatch" : LASTING_WAITS.includes(code))
+    add(reasonWords(code), text);
   const isLeftAlone = state === null || state.code === "not-selected";
   if (isLeftAlone && wouldGainFromMove(balance)) {
     if (reasonToStayUneven) add(`uneven, ${reasonWords(reasonToStayUneven.code)}`, reasonToStayUneven.text);

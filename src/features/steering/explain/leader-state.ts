@@ -7,7 +7,7 @@ import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isRebalancing } from "../planner/goals.js";
 import { pauseAfter } from "../planner/stay-rules.js";
-import { type Ledger, parseLedger } from "../ledger.js";
+import { type Following, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
 import { parseRankStatus, parseRankStatuses } from "../ranks/rank-status.js";
 
@@ -22,8 +22,9 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   // A leader without ranks keeps only its reasons for rebalancing up to date.
   const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
+  const stays = ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [];
   const inputs = {
-    stays: ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [],
+    stays: pauseStatusIn(documents, nowMs) === undefined ? stays.map((stay) => withoutPause(stay, nowMs)) : stays,
     moves: ledger?.moves ?? [],
     isLeaderless: lock === undefined,
     pauses: pauseTexts(documents, ledger, nowMs),
@@ -36,6 +37,11 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   // Without a leader, the explanation is of what an install with --rebalance would do.
   const mayMark = lock === undefined || parseLeaderReport(lock.value).mayMark === true;
   return { statusOf, ledger, inputs, selection: parseSelection(lock?.value), mayMark };
+}
+
+/** A stored reason is as old as the job's last check, and so can outlast the pause. */
+function withoutPause(stay: Following["stays"][number], nowMs: number): Following["stays"][number] {
+  return stay.code === "paused" ? { ...stay, code: "queued", reason: stayText({ code: "queued" }, nowMs) } : stay;
 }
 
 function pauseTexts(documents: readonly StoredDocument[], ledger: Ledger | undefined, nowMs: number): string[] {

@@ -82,7 +82,7 @@ export const GOALS: readonly Goal[] = [
   FAULTY,
   {
     name: "near", // At least half of the group runs in the target's zone.
-    label: "too few near the target",
+    label: "too few near the database",
     measure: measures.tooManyFar,
     urgency: "urgent",
     wait: "allocation",
@@ -93,7 +93,7 @@ export const GOALS: readonly Goal[] = [
   },
   {
     name: "far", // At most three quarters do.
-    label: "too many near the target",
+    label: "too many near the database",
     measure: measures.tooManyNear,
     urgency: "can-wait",
     wait: "one-target",

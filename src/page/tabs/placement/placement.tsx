@@ -9,7 +9,7 @@ import { fetchJson, useResource } from "../../requests.js";
 import { Sentence } from "../../words.js";
 import { Filter } from "../lists.js";
 import { LeaderReport } from "../nomad.js";
-import { homeZones, leadingSentences } from "./sentence.js";
+import { homeZones, type LeadingSentence, leadingSentences } from "./sentence.js";
 import { JobTable, matchingRows, MoveTable } from "./tables.js";
 import { Zones } from "./zones.js";
 
@@ -38,8 +38,9 @@ export function Placement() {
       )}
       <LeaderReport />
       <p class="limits">
-        <Sentence text="`hypercore cluster explain JOB` gives a job's details and remedies, and also reads its health checks. " />
-        {placement?.scope === "following" && "Only the jobs that IBRL may move are shown. "}
+        <Sentence text="`hypercore cluster explain JOB` gives a job's details, and also reads its health checks. " />
+        {placement?.scope === "following" &&
+          "Only the jobs that ask for moves, or that --rebalance matches, are shown. "}
         {placement?.picture.target !== undefined &&
           "If the database's host has no sidecar, round trips are measured to the nodes in its zone instead."}
       </p>
@@ -53,7 +54,7 @@ function Overview({ placement, wanted }: { placement: PagePlacement; wanted: str
   if (wanted !== undefined && wanted !== picture.policy)
     return (
       <Lead
-        sentences={[`The policy ${wanted} does not rank the nodes.`]}
+        sentences={[{ text: `The policy ${wanted} does not rank the nodes.`, isBad: false }]}
         policies={[wanted, ...policies]}
         chosen={wanted}
       />
@@ -84,16 +85,16 @@ function Lead({
   policies,
   chosen,
 }: {
-  sentences: readonly string[];
+  sentences: readonly LeadingSentence[];
   policies: readonly string[];
   chosen: string | undefined;
 }) {
   return (
     <div class="lead">
       <h2>
-        {sentences.map((text) => (
+        {sentences.map(({ text, isBad }) => (
           <>
-            <span>{text}</span>{" "}
+            <span class={isBad ? "bad" : ""}>{text}</span>{" "}
           </>
         ))}
       </h2>

@@ -1,10 +1,12 @@
 /** Shows the tables of jobs and of moves. On a phone, the style sheet folds each row into a few lines. */
 import { signal } from "@preact/signals";
+import { Fragment } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { formatUtcTime } from "../../../base/text/time-text.js";
 import type { PageMove, PageRow } from "../../../features/steering/api/placement/fields.js";
 import {
   BALANCE_WORDS,
+  isBlocked,
   isRemarkable,
   nearnessText,
   placesText,
@@ -12,6 +14,7 @@ import {
 } from "../../../features/steering/explain/row/words.js";
 import { openTab } from "../../address/router.js";
 import { cluster } from "../../state.js";
+import { Sentence } from "../../words.js";
 import { matches, usePages } from "../lists.js";
 
 /** The rows that need a person come first, so a few are enough to keep both tables in sight. */
@@ -23,7 +26,7 @@ const wantsMoves = signal(false);
 function cellsOf({ label, places, balance, nearness, state }: PageRow) {
   return {
     label,
-    places: places === null ? "unknown" : placesText(places),
+    places: places === null ? "unknown" : placesText(places, ": "),
     balance: balance === null ? "" : BALANCE_WORDS[balance],
     nearness: nearness === null ? "" : nearnessText(nearness),
     state: state === null ? "unknown" : stateText(state, cluster.value?.atMs ?? 0),
@@ -54,16 +57,24 @@ export function JobTable({ found, total }: { found: readonly PageRow[]; total: n
           <tbody>
             {rows.map((row) => {
               const { label, places, balance, nearness, state } = cellsOf(row);
+              const remedy = row.state?.reason?.text;
               return (
-                <tr key={`${label} ${row.policy}`}>
-                  <td>{label}</td>
-                  <td>{places}</td>
-                  <td class={isRemarkable(row.balance) ? "degraded" : ""}>{balance}</td>
-                  {hasNearness && <td>{nearness}</td>}
-                  <td class={row.state?.code === "blocked" ? "bad" : row.state?.code === "idle" ? "quiet" : ""}>
-                    {state}
-                  </td>
-                </tr>
+                <Fragment key={`${label} ${row.policy}`}>
+                  <tr>
+                    <td>{label}</td>
+                    <td>{places}</td>
+                    <td class={isRemarkable(row.balance) ? "degraded" : ""}>{balance}</td>
+                    {hasNearness && <td>{nearness}</td>}
+                    <td class={isBlocked(row.state) ? "bad" : row.state?.code === "idle" ? "quiet" : ""}>{state}</td>
+                  </tr>
+                  {remedy && (
+                    <tr class="remedy">
+                      <td colSpan={hasNearness ? 5 : 4}>
+                        <Sentence text={remedy} />
+                      </td>
+                    </tr>
+                  )}
+                </Fragment>
               );
             })}
           </tbody>
@@ -75,8 +86,9 @@ export function JobTable({ found, total }: { found: readonly PageRow[]; total: n
 }
 
 export function MoveTable({ moves, filter }: { moves: readonly PageMove[]; filter: string }) {
-  const found = moves.filter(({ label, from, to, reason, outcome }) =>
-    matches(filter, [label, from, to, reason, outcome]),
+  const timeText = (atMs: number) => formatUtcTime(atMs, cluster.value?.atMs ?? atMs);
+  const found = moves.filter(({ atMs, label, from, to, reason, outcome }) =>
+    matches(filter, [timeText(atMs), label, from, to, reason, outcome]),
   );
   const { rows, more } = usePages(found, FIRST_ROWS);
   const section = useRef<HTMLElement>(null);
@@ -103,7 +115,7 @@ export function MoveTable({ moves, filter }: { moves: readonly PageMove[]; filte
           <tbody>
             {rows.map(({ atMs, label, from, to, reason, outcome, look }) => (
               <tr key={`${atMs} ${label}`} class={look === "event" ? look : ""}>
-                <td>{formatUtcTime(atMs, cluster.value?.atMs ?? atMs)}</td>
+                <td>{timeText(atMs)}</td>
                 <td>{label}</td>
                 <td>{from}</td>
                 <td>{to}</td>

@@ -4,14 +4,14 @@ import {
   failoversKey,
   parseFailovers,
 } from "../../../../src/features/placement/targets/stored-failovers.js";
-import { type JobSpec, MINUTE_MS } from "../generate.js";
+import { type JobSpec, LONGEST_MIN_HEALTHY_TIME_MS, MINUTE_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
 import type { World } from "../world.js";
 
 /** A leader that freezes between its reading and its write can store an outcome this much later. */
 const READING_AGE_MS = MINUTE_MS;
-/** A job that has been in its place for this long, without any fault, must no longer be reported as behind. */
-const CORRECTED_WITHIN_MS = 3 * MINUTE_MS;
+/** A job that has been in its place for this long, without any fault, must not be reported as behind. */
+const CORRECTED_WITHIN_MS = LONGEST_MIN_HEALTHY_TIME_MS + 2 * MINUTE_MS;
 
 /** What the model has shown of one job since a target's move. Times are those of the timeline. */
 interface Seen {
@@ -61,7 +61,7 @@ export class Outcomes {
     const isSettled = isLast && areFaultsOver && timeline.nowMs > scenario.quietAtMs + CORRECTED_WITHIN_MS;
     const away = count(({ awayAtMs }) => timeline.nowMs - awayAtMs < CORRECTED_WITHIN_MS);
     if (isSettled && host === this.#hosts.at(-1) && movers - followed > away)
-      return `"${line}" still stands, but only ${away} jobs are away from ${to}`;
+      return `"${outcome?.lines.join(" ")}" still stands, but only ${away} jobs are away from ${to}`;
 
     const before = this.#lastLines.get(String(movedAtMs));
     if (before === line) return undefined;
@@ -71,11 +71,14 @@ export class Outcomes {
     // A correction does not look again at the jobs that had followed.
     const readAtMs = before === undefined ? timeline.nowMs - READING_AGE_MS : sinceMs;
     const near = count(({ nearAtMs }) => nearAtMs >= readAtMs);
-    if (jobs.length - (movers - followed) > near) return `"${line}", but ${near} of ${jobs.length} are near ${to}`;
+    if (jobs.length - (movers - followed) > near)
+      return `"${outcome?.lines.join(" ")}", but ${near} of ${jobs.length} are near ${to}`;
     // An allocation that is still starting at the failover can complete its job's move.
     const isNew = (one: (typeof nomad.allocations)[number]) => (one.firstHealthyAtMs ?? Infinity) >= sinceMs;
     const moved = jobs.filter((job) => nomad.allocations.some((one) => one.placed.group.job === job && isNew(one)));
-    return followed > moved.length ? `"${line}", but only ${moved.length} jobs have a new allocation` : undefined;
+    return followed > moved.length
+      ? `"${outcome?.lines.join(" ")}", but only ${moved.length} jobs have a new allocation`
+      : undefined;
   }
 
   #jobs(): JobSpec[] {
@@ -87,10 +90,7 @@ export class Outcomes {
   }
 
   #seenOf(job: JobSpec, host: number): Seen {
-    const key = `${job.id} ${host}`;
-    const seen = this.#seen.get(key) ?? { nearAtMs: -Infinity, awayAtMs: -Infinity };
-    this.#seen.set(key, seen);
-    return seen;
+    return this.#seen.getOrInsert(`${job.id} ${host}`, { nearAtMs: -Infinity, awayAtMs: -Infinity });
   }
 
   #look(job: JobSpec, host: number): void {
@@ -99,13 +99,16 @@ export class Outcomes {
     const best = zone.filter((node) => nomad.rankOf(node) === 1 && nomad.clients[node]?.isEligible);
     const groups = this.#groupsOf(job).map((group) => {
       const { spec, count } = group;
-      const near = nomad.live(group).filter(({ placed }) => zone.includes(placed.client));
+      const live = nomad.live(group);
+      const near = live.filter(({ placed }) => zone.includes(placed.client));
+      // Without the spread, the blocks let the runners-up share a group with the best clients.
+      const isRunnerUp = (node: number) =>
+        !spec.hasSpread && nomad.rankOf(node) === 2 && (near.length > 0 || count === 1);
+      const inPlace = live.filter((one) => near.includes(one) || isRunnerUp(one.placed.client));
       const wanted = spec.hasSpread ? Math.ceil(count / 2) : count;
-      // A lone best client shares its group with the runners-up, and distinct_hosts allows one allocation on each client.
-      const possible =
-        best.length < 2 && !spec.hasSpread ? 1 : spec.hasDistinctHosts ? Math.max(1, best.length) : count;
+      const possible = spec.hasDistinctHosts ? Math.max(1, best.length) : count;
       const healthy = near.filter(({ isHealthy }) => isHealthy);
-      return { isNear: near.length >= Math.min(wanted, possible), isAway: healthy.length < wanted };
+      return { isNear: inPlace.length >= Math.min(wanted, possible), isAway: healthy.length < wanted };
     });
     const seen = this.#seenOf(job, host);
     if (groups.every(({ isNear }) => isNear)) seen.nearAtMs = timeline.nowMs;

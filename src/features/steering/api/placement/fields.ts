@@ -15,17 +15,19 @@ export interface PagePlacement {
   pause: PauseStatus | undefined;
   /** A sentence for each pause, also for one after a failed replacement. */
   pauses: readonly string[];
-  /** The groups that IBRL may move or that name a policy. Those that need a person come first. */
+  /** The groups that IBRL may move, that name a policy, or that the selection skips. Those that need a person come first. */
   rows: PageRow[];
   moves: PageMove[];
   picture: Picture;
 }
 
-/** A row of `cluster explain`, without the sentences of its reason, which can quote the job file. */
+/** A row of `cluster explain`, whose reason has the words of remedies.ts as its text. */
 export interface PageRow extends Omit<GroupRow, "places"> {
   /** The job's name, with its namespace and group where those are needed. */
   label: string;
   policy: string | null;
+  /** True if a move would even the group out, and its owner has not turned moves off. */
+  isUneven: boolean;
   /** Null if some allocations might run on a client without a sidecar. */
   places: GroupRow["places"] | null;
 }
@@ -48,8 +50,6 @@ export interface Picture {
   /** The policy's database, such as `primary.postgres`, if the leader knows where that is. */
   target: string | undefined;
   zones: PageZone[];
-  /** The number of allocations that the policy's groups should have. */
-  total: number;
   /** Undefined if no leader ranks by the policy. */
   status: RankStatus | undefined;
 }

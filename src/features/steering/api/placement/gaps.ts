@@ -31,6 +31,6 @@ export async function workloadGaps(nodes: readonly NodeView[], nomad: NomadCache
 export function targetGaps(status: RankStatus | undefined): string[] {
   if (status?.targets === undefined || status.problem !== undefined) return [];
   return status.targets.length > 1
-    ? [`Only the first of the policy's ${status.targets.length} targets is marked.`]
+    ? [`Only the first of the policy's ${status.targets.length} databases is marked.`]
     : [];
 }

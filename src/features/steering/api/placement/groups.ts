@@ -10,17 +10,16 @@ import { type ExplanationInputs, explainJob, type GroupExplanation } from "../..
 import { type ClusterFacts, RankedJobReader } from "../../explain/job-reader.js";
 import type { LeaderState } from "../../explain/leader-state.js";
 import type { RankedGroup, RankedJob } from "../../explain/ranked-job.js";
-import { type MoveState, moveStateOf } from "../../explain/row/row.js";
+import { moveStateOf, wouldGainFromMove } from "../../explain/row/row.js";
 import { jobText } from "../../moves/move-step.js";
 import { type AllocationFinder, groupKey, type GroupName, type LocatedAllocation } from "./allocations.js";
 import type { PageRow } from "./fields.js";
 import type { NomadCache } from "./nomad-cache.js";
+import { withRemedy } from "./remedies.js";
 
 export interface ShownGroup {
   name: GroupName;
   row: PageRow;
-  /** The number of allocations that the group should have. */
-  total: number;
   allocations: LocatedAllocation[];
 }
 
@@ -77,34 +76,29 @@ export function groupsOf(
   };
   const groups = job.groups.map((group) => (isUncounted(group) ? withoutCount(group) : group));
   const explained = explainJob({ ...job, groups }, inputs);
-  return explained.groups.filter(isShown).map(({ group, policy, count, places, balance, nearness, state }) => {
+  return explained.groups.filter(isShown).map(({ group, policy, places, balance, nearness, state }) => {
     const name = { namespace: job.namespace, jobId: job.jobId, group };
-    const allocations = allocationsOf(name);
     const row = {
       label: groupLabel(explained, { group }),
       policy,
       places,
       balance,
       nearness,
-      state: withoutText(state),
+      isUneven: wouldGainFromMove(balance) && state?.code !== "off",
+      state: withRemedy(state),
     };
     return {
       name,
       row: uncounted.has(group) ? withUnknownCounts(row) : row,
-      total: Math.max(allocations.filter(isLive).length, count ?? 0),
-      allocations,
+      allocations: allocationsOf(name),
     };
   });
 }
 
-/** A job can have other groups besides those that IBRL may move. */
-function isShown({ policy, rebalances, state }: GroupExplanation): boolean {
-  return policy !== null || rebalances !== null || state?.code === "blocked";
-}
-
-/** Every local user can open the web UI, and a reason's text can quote a job file, which can hold secrets. */
-function withoutText(state: MoveState | null): MoveState | null {
-  return state?.reason === undefined ? state : { ...state, reason: { code: state.reason.code, text: "" } };
+/** A job can have other groups besides those that IBRL may move, or that the selection skips. */
+function isShown({ policy, rebalances, balance, state }: GroupExplanation): boolean {
+  const isSkipped = state?.code === "not-selected" && state.reason !== undefined && balance !== null;
+  return policy !== null || rebalances !== null || state?.code === "blocked" || isSkipped;
 }
 
 /** The leader's reason can be stored under an allocation that no sidecar reports, so its absence proves nothing. */
@@ -134,15 +128,18 @@ export function groupsInLedger(
     const [name] = entries;
     const stays = entries.flatMap(({ stay }) => stay ?? []);
     const facts = { stays, isMoving: stays.length < entries.length, isPaused: inputs.pauses.length > 0, balance: null };
-    const state = withoutText(moveStateOf({ mode: "true", ...facts }));
+    const hasFailed = inputs.moves.some((move) => move.hasFailed && groupKey(move) === groupKey(name));
+    const failure = hasFailed ? { code: "move-failed", text: "" } : undefined;
+    const state = withRemedy(moveStateOf({ mode: "true", failure, ...facts }));
     const row = {
       label: jobText(name),
       policy: null,
       places: null,
       balance: "unknown",
+      isUneven: false,
       nearness: null,
       state,
     } as const;
-    return { name, row, total: 0, allocations: allocationsOf(name) };
+    return { name, row, allocations: allocationsOf(name) };
   });
 }

@@ -100,7 +100,9 @@ export class NomadCache {
     if (this.#listError !== undefined) return { jobs: undefined, unread: 0, error: this.#listError };
     const all = [...this.#jobs.values()];
     return {
-      jobs: all.flatMap(({ job }) => (job && isInScope(withSelection(job, selection), scope) ? job : [])),
+      jobs: all.flatMap(({ job }) =>
+        job && (isInScope(withSelection(job, selection), scope) || isMatched(job, selection)) ? job : [],
+      ),
       unread: all.filter(isOutdated).length,
       error: all.find(({ error }) => error !== undefined)?.error,
     };
@@ -182,6 +184,11 @@ export class NomadCache {
 
 function isInScope({ groups }: MovableJob, scope: NomadCacheDeps["scope"]): boolean {
   return [...groups.values()].some((group) => hasMoveMode(group) || (scope === "all" && policiesOf(group).length > 0));
+}
+
+/** The selection can still skip each of the job's groups. */
+function isMatched(job: MovableJob, selection: Selection): boolean {
+  return job.isService && selectJob(selection, job) === "selected";
 }
 
 function isOutdated({ index, readIndex }: CachedJob): boolean {

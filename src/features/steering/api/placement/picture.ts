@@ -31,13 +31,11 @@ export function pictureOf(input: PictureInput): Picture {
   const { policy, status, groups, sites } = input;
   const target = status?.targets?.find(({ problem }) => problem === undefined);
   const places = target?.places.filter(({ how }) => how !== "unknown") ?? [];
-  const ofPolicy = groups.filter(({ row }) => row.policy === policy);
-  const drawn = [...ofPolicy, ...groups.filter(({ row }) => row.policy === null)];
+  const drawn = groups.filter(({ row }) => row.policy === policy || row.policy === null);
   return {
     policy,
     target: target && selectorName(target.selector),
     zones: zonesOf(rankedNodes(drawn, input), places, sites),
-    total: ofPolicy.reduce((sum, { total }) => sum + total, 0),
     status,
   };
 }

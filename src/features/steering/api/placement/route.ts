@@ -39,6 +39,7 @@ export interface PlacementRouteDeps extends NomadCacheDeps {
 /** One reading of the cluster, with the responses that visitors have asked for since. */
 interface Snapshot {
   expiresAtMs: number;
+  pauseReadAtMs: number;
   overview: Omit<PagePlacement, "picture">;
   draw: (policy: string | undefined) => Promise<PagePlacement>;
   drawn: Map<string | undefined, PagePlacement>;
@@ -71,7 +72,7 @@ export class PlacementReader {
     return this.#mutex(async () => {
       // While Consul hangs, the requests that visitors have given up must not pile up.
       signal?.throwIfAborted();
-      if (this.#snapshot === undefined || this.deps.clock.monoMs() >= this.#snapshot.expiresAtMs)
+      if (this.#snapshot === undefined || (await this.#isOutdated(this.#snapshot)))
         this.#snapshot = await this.#readSnapshot();
       const { overview, draw, drawn } = this.#snapshot;
       const policy = overview.policies.includes(wanted) ? wanted : overview.policies[0];
@@ -79,6 +80,15 @@ export class PlacementReader {
       drawn.set(policy, result);
       return result;
     });
+  }
+
+  /** An operator who resumes the moves expects to see that at once, however large the cluster is. */
+  async #isOutdated(snapshot: Snapshot): Promise<boolean> {
+    const { stored, clock } = this.deps;
+    if (clock.monoMs() >= snapshot.expiresAtMs) return true;
+    if (snapshot.overview.pause === undefined || clock.monoMs() - snapshot.pauseReadAtMs < MIN_TTL_MS) return false;
+    snapshot.pauseReadAtMs = clock.monoMs();
+    return pauseStatusIn(await stored.eligibility(), clock.nowMs()) === undefined;
   }
 
   async #readSnapshot(): Promise<Snapshot> {
@@ -139,7 +149,7 @@ export class PlacementReader {
       };
     };
     const ttlMs = Math.max(MIN_TTL_MS, TTL_PER_NODE_MS * nodes.length + TTL_PER_GROUP_MS * groups.length);
-    return { expiresAtMs: clock.monoMs() + ttlMs, overview, draw, drawn: new Map() };
+    return { expiresAtMs: clock.monoMs() + ttlMs, pauseReadAtMs: clock.monoMs(), overview, draw, drawn: new Map() };
   }
 
   /** `jobs` is undefined if Nomad cannot be read. */

@@ -2,20 +2,14 @@
 import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
 import { isRebalancing } from "../../planner/goals.js";
-import { isGood } from "../../ranks/rank.js";
 import type { GroupRanking } from "../allowed-nodes.js";
 import { type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
-import { type Balance, type GroupRow, type MoveState, moveStateOf, type Nearness, type Reason } from "./row.js";
+import { type Copy, type JudgedNearness, judgeNearness, type NearnessInputs } from "./nearness.js";
+import { type Balance, type GroupRow, type MoveState, moveStateOf, type Reason } from "./row.js";
 
 /** The parts of a GroupExplanation that the row sums up. */
 interface Explained {
-  copies: readonly {
-    allocationId: string;
-    clientId: string;
-    isCanary: boolean;
-    isOnBestNode: boolean | null;
-    isFarByDesign: boolean;
-  }[];
+  copies: readonly (Copy & { isFarByDesign: boolean })[];
   hasOptedIn: boolean;
   reasonNotSteered: string | null;
   areRanksCurrent: boolean;
@@ -23,11 +17,7 @@ interface Explained {
 
 const NO_LEADER = { code: "no-leader", text: "There is no placement leader. `hypercore cluster leader` says why." };
 
-export function rowOf(
-  ranking: GroupRanking,
-  explained: Explained,
-  all: FollowingInputs & { nodes: readonly unknown[] },
-): GroupRow {
+export function rowOf(ranking: GroupRanking, explained: Explained, all: FollowingInputs & NearnessInputs): GroupRow {
   const { group } = ranking;
   const copies = new Map(explained.copies.map((one) => [one.allocationId, one]));
   // A reason not to move nearer is outdated once the allocation is where the spread wants it.
@@ -36,11 +26,12 @@ export function rowOf(
   const inputs = { ...all, stays: all.stays.filter(applies) };
   const balance = (group.count ?? 0) > 1 ? (group.balance ?? balanceByLeader(ranking, inputs)) : null;
   const isInstalled = !inputs.isLeaderless || inputs.nodes.length > 0;
+  const judged = ranking.policy === "" ? undefined : judgeNearness(ranking, explained.copies, all);
   return {
     places: group.places ?? [],
     balance,
-    nearness: ranking.policy === "" ? null : nearnessOf(ranking, explained),
-    state: isInstalled ? stateOf(ranking, explained, inputs, balance) : null,
+    nearness: judged?.nearness ?? null,
+    state: isInstalled ? stateOf(ranking, explained, inputs, { balance, ...judged }) : null,
   };
 }
 
@@ -50,23 +41,11 @@ function balanceByLeader({ job, group }: GroupRanking, { stays, moves = [] }: Fo
   return [...stays, ...ofGroup].some(({ goal }) => isRebalancing(goal)) ? "uneven" : "unknown";
 }
 
-/** If no client is outside the target's zone, only the ranks tell the clients apart. */
-function nearnessOf({ group, clients }: GroupRanking, { copies }: Explained): Nearness {
-  const counted = copies.filter(({ isCanary }) => !isCanary);
-  const total = Math.max(counted.length, group.count ?? 0);
-  if (clients.some(({ isFar }) => isFar)) {
-    const near = new Set(clients.filter(({ rank, isFar }) => isGood(rank) && !isFar).map(({ id }) => id));
-    return { to: "target", count: counted.filter(({ clientId }) => near.has(clientId)).length, total };
-  }
-  const isKnown = clients.length > 0 && counted.every(({ isOnBestNode }) => isOnBestNode !== null);
-  return { to: "best", count: isKnown ? counted.filter(({ isOnBestNode }) => isOnBestNode).length : null, total };
-}
-
 function stateOf(
   ranking: GroupRanking,
   explained: Explained,
   inputs: FollowingInputs,
-  balance: Balance | null,
+  { balance, away, isNear }: Pick<GroupRow, "balance"> & Partial<JudgedNearness>,
 ): MoveState | null {
   const { job, group, policy } = ranking;
   const { mode: rebalanceMode, isTurnedOff = false, skipped } = group.rebalancing ?? {};
@@ -84,6 +63,9 @@ function stateOf(
     isTurnedOff: isTurnedOff || group.obstacleCode === "opted-out",
     obstacle: obstacleInJob(ranking, follows) ?? obstacleInCluster(ranking, explained, inputs),
     hold: holdOf(ranking),
+    away: follows ? away : undefined,
+    isNear: !follows || isNear !== false,
+    failure: failureOf(ranking, inputs),
     stays: inputs.stays,
     isMoving: healthyMoveFrom(job, group, inputs) !== undefined,
     isPaused: inputs.pauses.length > 0,
@@ -110,6 +92,13 @@ function obstacleInCluster(
   if (policy === "") return undefined;
   if (hasOptedIn && reasonNotSteered !== null) return { code: "ranks-mismatch", text: reasonNotSteered };
   return areRanksCurrent ? undefined : { code: "ranks-frozen", text: `The ranks of ${policy} are frozen.` };
+}
+
+function failureOf({ job, group }: GroupRanking, { moves = [] }: FollowingInputs): Reason | undefined {
+  const move = moves.find((one) => one.hasFailed && jobKey(one) === jobKey(job) && one.group === group.name);
+  if (move === undefined) return undefined;
+  const failed = `IBRL moved an allocation off ${move.node}, and its replacement has failed.`;
+  return { code: "move-failed", text: [failed, ...group.problems].join(" ") };
 }
 
 function holdOf({ group }: GroupRanking): Reason | undefined {

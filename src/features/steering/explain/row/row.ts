@@ -6,6 +6,7 @@ import { DRY_RUN, type MoveMode } from "../../../../agents/nomad/steering/move-k
 import { groupByKey } from "../../../../base/group-by.js";
 import { compareNames } from "../../../../base/text/natural-order.js";
 import { classOf } from "../../moves/stay-reason.js";
+import { NEARNESS_TEXTS } from "../../planner/jobs/nearness.js";
 
 /** The codes are in the JSON of `cluster explain`, so each keeps its name. */
 export type Balance =
@@ -49,6 +50,8 @@ export interface MoveState {
   reason?: Reason;
   /** The earliest time of a move that is due. A leader of release 0.14 does not store it. */
   atMs?: number;
+  /** Present if the group is blocked, but needs no move at present. */
+  isInPlace?: true;
 }
 
 export interface GroupRow {
@@ -71,6 +74,12 @@ export interface MoveFacts {
   obstacle?: Reason | undefined;
   /** What a move would have to wait for, such as a deployment. */
   hold?: Reason | undefined;
+  /** Why too few allocations are near, as far as that shows without the leader's reasons. */
+  away?: Reason | undefined;
+  /** False if the group has a policy, and some allocations might be better off elsewhere. */
+  isNear?: boolean;
+  /** Present while the replacement of a moved allocation has failed. */
+  failure?: Reason | undefined;
   /** The leader's reasons for the group's allocations. */
   stays: readonly { code?: string | undefined; reason: string; untilMs?: number | undefined }[];
   isMoving: boolean;
@@ -83,10 +92,13 @@ const COUNTDOWNS = new Set(["waiting", "waiting-to-spread", "waiting-to-rebalanc
 /** These reasons get a time once their cause has ended, and are countdowns from then on. */
 const AFTERMATHS = new Set(["draining", "network-fault"]);
 
-export const NOT_PLANNED: Reason = { code: "not-planned", text: "The placement leader has planned no move so far." };
+const IN_DOUBT: readonly (Balance | null)[] = ["unknown", "incomplete"];
+
+export const NOT_PLANNED: Reason = { code: "not-planned", text: NEARNESS_TEXTS["not-planned"] };
 
 export function moveStateOf(facts: MoveFacts): MoveState {
-  const { mode, hold, balance } = facts;
+  const { mode, hold, away, failure, balance } = facts;
+  if (failure !== undefined) return { code: "blocked", reason: failure };
   if (facts.isMoving) return { code: "moving" };
   if (mode === undefined) return { code: facts.isTurnedOff ? "off" : "not-selected" };
   const stays = facts.stays
@@ -94,7 +106,9 @@ export function moveStateOf(facts: MoveFacts): MoveState {
     .filter(({ reason }) => classOf(reason.code) !== "wellPlaced")
     .sort((a, b) => (a.untilMs ?? Number.MAX_VALUE) - (b.untilMs ?? Number.MAX_VALUE));
   const obstacle = facts.obstacle ?? stays.find(({ reason }) => classOf(reason.code) !== "transient")?.reason;
-  if (obstacle !== undefined) return { code: "blocked", reason: obstacle };
+  const isInPlace =
+    stays.length === 0 && facts.isNear !== false && !IN_DOUBT.includes(balance) && !wouldGainFromMove(balance);
+  if (obstacle !== undefined) return { code: "blocked", reason: obstacle, ...(isInPlace && { isInPlace }) };
   if (mode === DRY_RUN) return { code: "dry-run" };
   if (facts.isPaused) return { code: "paused" };
   if (stays.some(({ reason }) => reason.code === "moving")) return { code: "moving" };
@@ -102,7 +116,7 @@ export function moveStateOf(facts: MoveFacts): MoveState {
     COUNTDOWNS.has(code) || (AFTERMATHS.has(code) && untilMs !== undefined);
   const due = hold ? undefined : stays.find(isCountdown);
   if (due) return { code: "due", reason: due.reason, ...(due.untilMs !== undefined && { atMs: due.untilMs }) };
-  const reason = hold ?? stays[0]?.reason ?? (wouldGainFromMove(balance) ? NOT_PLANNED : undefined);
+  const reason = hold ?? stays[0]?.reason ?? away ?? (wouldGainFromMove(balance) ? NOT_PLANNED : undefined);
   return reason === undefined ? { code: "idle" } : { code: "waiting", reason };
 }
 
@@ -121,13 +135,15 @@ export function placesOf(used: readonly string[], usable: readonly string[] = []
 /** Returns the row's position in a table. The rows that need a person have the lowest numbers. */
 export function urgencyOf({ balance, state }: Pick<GroupRow, "balance" | "state">): number {
   const isUneven = wouldGainFromMove(balance);
-  if (state?.code === "blocked") return isUneven ? 0 : 1;
+  if (state?.reason?.code === "move-failed") return -1;
+  if (state?.code === "blocked" && !state.isInPlace) return isUneven ? 0 : 1;
   // A pause is the state of every group, so it says nothing about an even one.
   const isInHand = ["due", "moving", "waiting"].includes(state?.code ?? "") || (state?.code === "paused" && isUneven);
   if (isUneven && !isInHand && state?.code !== "off") return 2;
   if (FLAWED.includes(balance) || (balance === "incomplete" && !isInHand)) return 3;
   if (isInHand) return 4;
-  return balance === "even" || state?.code === "idle" ? 5 : 6;
+  if (state?.isInPlace) return 5;
+  return balance === "even" || state?.code === "idle" ? 6 : 7;
 }
 
 /** Only a change of the job file or of the clients evens these groups out. */

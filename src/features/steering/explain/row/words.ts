@@ -76,6 +76,11 @@ const REASON_WORDS: ReadonlyMap<string, string> = new Map(
     "retry-backoff": "last move missed",
     "reading-too-old": "slow servers",
     "ibrl-job": "IBRL's own",
+    "move-failed": "its move failed",
+    "unranked-node": "a client has no rank",
+    "no-near-client": "no client near",
+    "policy-target": "a policy's database",
+    "target-flapping": "database keeps failing over",
     "not-planned": "no move planned",
     "ranks-mismatch": "ranks do not fit",
   }),
@@ -85,18 +90,24 @@ export function reasonWords(code: string): string {
   return REASON_WORDS.get(code) ?? code.replaceAll("-", " ");
 }
 
-export function stateText({ code, reason, atMs }: MoveState, nowMs: number): string {
+/** Returns true if the group needs a move that waits for a person. */
+export function isBlocked(state: MoveState | null): boolean {
+  return state?.code === "blocked" && !state.isInPlace;
+}
+
+export function stateText({ code, reason, atMs, isInPlace }: MoveState, nowMs: number): string {
   if (code === "due")
     return atMs !== undefined && atMs > nowMs ? `moves at ${formatUtcTime(atMs, nowMs)} UTC` : STATE_WORDS.due;
-  return STATE_WORDS[code] + (reason === undefined ? "" : `: ${reasonWords(reason.code)}`);
+  const words = isInPlace ? "cannot move" : STATE_WORDS[code];
+  return words + (reason === undefined ? "" : `: ${reasonWords(reason.code)}`);
 }
 
 const MAX_NAMED_PLACES = 4;
 
-/** Returns a text such as `zone-a 4, zone-b 0`. Many places are summed up. */
-export function placesText(places: readonly Place[]): string {
+/** Returns a text such as `zone-a 4, zone-b 0`. Many places are summed up. The web UI has room for a colon as the `separator`. */
+export function placesText(places: readonly Place[], separator = " "): string {
   const used = places.filter(({ count }) => count > 0);
-  const named = (all: readonly Place[]) => all.map(({ name, count }) => `${name} ${count}`).join(", ");
+  const named = (all: readonly Place[]) => all.map(({ name, count }) => `${name}${separator}${count}`).join(", ");
   if (used.length === 0) return "none running";
   if (places.length <= MAX_NAMED_PLACES) return named(places);
   if (used.length <= 2) return `${named(used)}, ${places.length - used.length} empty`;

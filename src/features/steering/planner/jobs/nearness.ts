@@ -29,9 +29,9 @@ const ASKED_BY_BLOCKS = new Set<Member["stayCode"]>([
   "ranks-not-preferred",
 ] satisfies StayReason["code"][]);
 
-const TEXTS = {
+export const NEARNESS_TEXTS = {
   "group-incomplete": "The group does not run as many allocations as its count.",
-  "no-near-client": "No healthy client near the policy's target can take work.",
+  "no-near-client": "No healthy client near the database can take the group's allocations.",
   "unranked-node":
     "An allocation runs on a client with rank 5 (no data), which IBRL counts neither as near nor as far. " +
     "The group follows once that client has a rank again. `hypercore cluster explain JOB` says why it has none.",
@@ -43,7 +43,7 @@ export function reasonNotNear({ count, hasSideSpread, members, hasNearClient }: 
   const away = members.filter(({ isNear, stayCode }) => !isNear && !ASKED_BY_BLOCKS.has(stayCode));
   const isTooMany = (absent: number) => (hasSideSpread ? surplusOn("far", absent, count) : absent) > 0;
   if (!isTooMany(count - members.length + away.length)) return undefined;
-  const reason = (code: keyof typeof TEXTS) => ({ code, text: TEXTS[code] });
+  const reason = (code: keyof typeof NEARNESS_TEXTS) => ({ code, text: NEARNESS_TEXTS[code] });
   if (!hasNearClient) return reason("no-near-client");
   if (!isTooMany(away.length)) return reason("group-incomplete");
   return reason(away.some(({ isUnranked }) => isUnranked) ? "unranked-node" : "not-planned");

@@ -388,8 +388,8 @@ describe("both forms of cluster explain, before a failover", () => {
       says: "but its deployment must",
     },
     { deployment: deploymentOf("web"), state: "waits: deployment", says: "its deployment must end first" },
-    { currentPolicies: [], state: "blocked: ranks frozen", says: "ranks are not being updated" },
-    { currentPolicies: [], isLeaderless: true, state: "blocked: no leader", says: "whose ranks are frozen" },
+    { currentPolicies: [], state: "cannot move: ranks frozen", says: "ranks are not being updated" },
+    { currentPolicies: [], isLeaderless: true, state: "cannot move: no leader", says: "whose ranks are frozen" },
     {
       group: { Affinities: [...rankAffinities("fast"), ...rankAffinities("cache")] },
       state: "blocked: needs one policy",
@@ -828,8 +828,12 @@ describe("a move", () => {
     expect(jobDocument(await explanationOf(setting)).groups).toEqual([{ ...atRest, state: { code: "moving" } }]);
   });
 
+  test("is called failed once its replacement has failed", async () => {
+    const setting = { onNodes: [1, 2], moves: [{ ...move, hasFailed: true }] };
+    expect(await rowOf(setting)).toMatchObject({ IBRL: "blocked: its move failed" });
+  });
+
   test.each<Setting>([
-    { onNodes: [1, 2], moves: [{ ...move, hasFailed: true }] },
     { onNodes: [1, 2], moves: [{ ...move, namespace: "other" }] },
     { onNodes: [1], moves: [move] },
   ])("hides no other trouble (case %#)", async (setting) => {
@@ -883,9 +887,9 @@ describe("jobOverviewText", () => {
     expect(jobOverviewText(await mixedJobs(), PLAIN).split("\n")).toEqual([
       "JOB       GROUP  RUNS IN                  BALANCE  POLICY  NEARNESS     IBRL",
       "ops/mail  web    east 3, north 0, west 0  uneven   -       -            blocked: local data",
-      "docs      web    east 1, north 1, west 1  even     -       -            blocked: local data",
       'wiki      web    east 1, north 1, west 1  even     -       -            turned off; invalid ibrl_rebalance = "True"',
       "blog      web    east 3, north 0, west 0  uneven   -       -            not selected",
+      "docs      web    east 1, north 1, west 1  even     -       -            cannot move: local data",
       "api       web    east 2, north 0, west 1  even     fast    2 of 3 near  nothing to do",
       "",
       "local data: ops/mail and docs",
@@ -927,8 +931,8 @@ describe("jobOverviewText", () => {
       "JOB | RUNS IN eu-west-1* | BALANCE | NEARNESS | IBRL",
       "ops/checkout-payment-gateway",
       " | a 3, b 0, c 0 | uneven | - | blocked: local data",
-      "docs | a 1, b 1, c 1 | even | - | blocked: local data",
       "blog | a 3, b 0, c 0 | uneven | - | not selected",
+      "docs | a 1, b 1, c 1 | even | - | cannot move: local data",
       "api | a 2, b 0, c 1 | even | 2 of 3 near | nothing to do",
     ]);
   });

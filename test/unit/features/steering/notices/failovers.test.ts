@@ -125,7 +125,7 @@ describe("Failovers with given places", () => {
   ];
   const SPREAD = { Affinities: [healthyAffinity("near")], Spreads: [sideSpread("near")] };
   const staying = (reason: StayReason, allocationId = "till-0"): Stay[] => [
-    { namespace: "default", jobId: "till", group: "g", allocationId, goal: "near", policy: "near", reason },
+    { namespace: "default", jobId: "till", group: "web", allocationId, goal: "near", policy: "near", reason },
   ];
 
   /** Two policies share the target, which has just moved. The test can change the `world` between two passes. */
@@ -135,7 +135,7 @@ describe("Failovers with given places", () => {
     const group = { Affinities: rankAffinities("near"), ...more };
     for (const [id, nodes] of Object.entries(jobs)) model.addJobOnNodes(id, nodes, { followsRanks: true, group });
     const following = new MovableJobs({ nomad: model.nomad(), clock });
-    await following.list(signal);
+    await following.list(false, signal);
     clock.ms += 1_000;
     const lastMove = { selector: SELECTOR, atMs: clock.nowMs(), from: { node: "client-6" } };
     const places = hosts.map((node) => ({ node, zone: "west", how: "sidecar" as const, standIns: [] }));
@@ -144,7 +144,7 @@ describe("Failovers with given places", () => {
     const allocationOn = (jobId: string) => (node: number, i: number) =>
       ({
         id: `${jobId}-${i}`,
-        group: "g",
+        group: "web",
         clientId: `client-${node}`,
         isLive: true,
         status: "running",

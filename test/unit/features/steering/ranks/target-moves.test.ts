@@ -52,7 +52,8 @@ describe("TargetMoves", () => {
     for (const at of [0, ...failovers]) first.observe(on(`node-${at}`), at * MINUTE_MS + 777, at * MINUTE_MS);
     next.restore(first.toStored()!, 5, minute * MINUTE_MS);
     const lastMs = Math.max(0, ...failovers.filter((at) => at <= minute)) * MINUTE_MS;
-    const lastMove = lastMs === 0 ? undefined : { selector: "db", atMs: lastMs };
+    const from = { node: `node-${failovers.at(-2) ?? 0}` };
+    const lastMove = lastMs === 0 ? undefined : { selector: "db", atMs: lastMs, from };
     expect(next.state(5)).toEqual({ id: first.state(0).id, lastMove, ...expected });
   });
 

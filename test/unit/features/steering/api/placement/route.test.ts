@@ -3,6 +3,7 @@ import { PlacementReader } from "../../../../../../src/features/steering/api/pla
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
 import { BALANCE_WORDS, placesText, stateText } from "../../../../../../src/features/steering/explain/row/words.js";
 import type { LedgerAction } from "../../../../../../src/features/steering/ledger.js";
+import { healthyAffinity, sideSpread } from "../../../../../../src/features/steering/ranks/blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
@@ -17,6 +18,7 @@ import {
 const API = { id: "api", hosts: [1, 2, 3] };
 const REPLACED = { ...API, hosts: [1, 2, 3, 4], count: 3 };
 const MOVE = firstMove(API);
+const SPREAD = { Affinities: [healthyAffinity("near-db")], Spreads: [sideSpread("near-db")] };
 const RACKS = ["left", "left", "right", "right"];
 const rebalanced = (id: string, hosts: number[]) => ({ id, hosts, policy: null });
 
@@ -59,7 +61,6 @@ describe("PlacementReader", () => {
       rows: [{ label: "api", nearness: { to: "target", count: 1, total: 3 } }],
       picture: {
         target: "primary.postgres",
-        total: 3,
         zones: [
           { name: "east", targetHosts: [], rttUs: expect.closeTo(36_400, -3) as number },
           { name: "west", targetHosts: ["node-4"], rttUs: 344 },
@@ -83,7 +84,7 @@ describe("PlacementReader", () => {
     ["a dry run", API, { actions: [actionOf(MOVE, true)] }, ["running", "running", "running", ""]],
   ])("counts three allocations with %s", async (_, job, ledger, states) => {
     const result = await setUp({ jobs: [job], ledger }).read();
-    expect([result.picture.total, statesOf(result)]).toEqual([3, states]);
+    expect([result.rows[0]?.nearness?.total, statesOf(result)]).toEqual([3, states]);
   });
 
   test("does not call the allocation of a dead node running", async () => {
@@ -135,6 +136,69 @@ describe("PlacementReader", () => {
     ]);
   });
 
+  test("counts as blocked only a job that needs a move, and gives each blocked one its remedy", async () => {
+    const group = { EphemeralDisk: { Sticky: true } };
+    const jobs = [
+      { ...rebalanced("archive", [1, 3]), group },
+      rebalanced("cart", [1, 3]),
+      rebalanced("mail", [1, 2]),
+      { ...rebalanced("search", [1, 2]), group },
+    ];
+    const result = await setUp({ jobs }).read();
+    expect(rowsOf(result).map(([label, , , state]) => `${label} ${state}`)).toEqual([
+      "search blocked: sticky disk",
+      "mail waits: no move planned",
+      "archive cannot move: sticky disk",
+      "cart nothing to do",
+    ]);
+    const remedy = expect.stringContaining("remove `sticky`") as string;
+    expect(result.rows.map(({ state }) => state?.reason?.text)).toEqual([remedy, "", remedy, undefined]);
+  });
+
+  test("puts a job with a failed move first", async () => {
+    const jobs = [REPLACED, { ...rebalanced("search", [1, 2]), group: { EphemeralDisk: { Sticky: true } } }];
+    const result = await setUp({ jobs, ledger: { moves: [{ ...MOVE, hasFailed: true }] } }).read();
+    expect(rowsOf(result).map((row) => row[3])).toEqual(["blocked: its move failed", "blocked: sticky disk"]);
+  });
+
+  test.each<[string, Partial<ShownPlacement>, number, string]>([
+    ["half of a spread group is near", { jobs: [{ ...API, hosts: [1, 3, 4], group: SPREAD }] }, 2, "nothing to do"],
+    [
+      "one of its allocations is on a client with rank 5",
+      { jobs: [{ ...API, group: SPREAD }], ranks: [3, 5, 1, 1], far: [1] },
+      1,
+      "waits: a client has no rank",
+    ],
+    ["the ranks tie", { ranks: [1, 1, 1, 1] }, 1, "waits: no move planned"],
+    ["Nomad still has the sides of the old zone", { ranks: [1, 1, 3, 3], far: [3, 4] }, 1, "waits: no move planned"],
+    ["the near clients are faulty", { ranks: [1, 1, 6, 6] }, 1, "waits: no client near"],
+  ])("says how near a job is, and what holds it, if %s", async (_, given, count, state) => {
+    const result = await setUp(given).read();
+    expect([result.rows[0]?.nearness, rowsOf(result)[0]?.[3]]).toEqual([{ to: "target", count, total: 3 }, state]);
+  });
+
+  test("shows a resume within two seconds, although the snapshot of many jobs and the leader's reasons last longer", async () => {
+    const jobs = [API, ...Array.from({ length: 400 }, (_, i) => rebalanced(`job-${i}`, [1, 3]))];
+    const stays = [{ allocationId: allocationId(0, 0), goal: "rank", code: "paused", reason: "It is paused." }];
+    const { placement, clock, read } = setUp({
+      jobs,
+      ledger: { following: { stays } },
+      pausedUntilMs: NOW_MS + 60_000,
+    });
+    const stateOfApi = async () => rowsOf(await read()).find(([label]) => label === "api")?.[3];
+    expect(await stateOfApi()).toBe("paused");
+    delete placement.pausedUntilMs;
+    clock.ms += 2_000;
+    expect(await stateOfApi()).toBe("waits: its turn");
+  });
+
+  test("shows a job that a wildcard matches but skips, with the reason", async () => {
+    const jobs = [{ ...rebalanced("web", [1, 2]), meta: {} }];
+    const result = await setUp({ jobs, selected: ["default"] }).read();
+    expect(rowsOf(result)[0]?.slice(2)).toEqual(["uneven", expect.stringMatching(/^not selected: no .*check$/)]);
+    expect(result.rows[0]?.isUneven).toBe(true);
+  });
+
   test("shows a job without a key once the owner has selected it", async () => {
     const { placement, clock, read } = setUp({ jobs: [{ ...rebalanced("web", [1, 3]), meta: {} }] });
     expect(JSON.stringify(await read())).not.toContain("web");
@@ -151,7 +215,7 @@ describe("PlacementReader", () => {
       { ...rebalanced("private", [1]), meta: {}, group: { Tasks: [{ Name: "t", Driver: "raw_exec", Templates }] } },
     ];
     const result = await setUp({ jobs }).read();
-    expect(rowsOf(result)).toEqual([["web", "left 1, right 1", "even", "blocked: would restart others"]]);
+    expect(rowsOf(result)).toEqual([["web", "left 1, right 1", "even", "cannot move: would restart others"]]);
     expect(JSON.stringify(result)).not.toContain("private");
   });
 
@@ -217,7 +281,7 @@ describe("PlacementReader", () => {
     expect(moves.map(({ label, from, to, reason, outcome: result }) => [label, from, to, reason, result])).toEqual([
       ["shop/api", "node-1", "node-3", "uneven spread", "replacement failed"],
       ["primary.postgres", "node-4", "node-2", "failover", "Not settled yet."],
-      ["api", "node-1", "node-3", "too few near the target", "done"],
+      ["api", "node-1", "node-3", "too few near the database", "done"],
       ["primary.postgres", undefined, "node-4", "failover", "1 of 2 jobs followed within 50 s."],
       ["shop/cart.v2", "node-1", "node-4", "Its node had rank 3 by policy near-db", "unknown"],
       ["shop/cart.v2", "node-1", undefined, "network fault", "unknown"],
@@ -260,7 +324,7 @@ describe("PlacementReader", () => {
     for (; clock.ms < 200_000; clock.ms += 10_000) await read();
     expect(calls.filter((path) => path === "/v1/job/api")).toHaveLength(1);
     placement.jobs = [{ ...API, count: 5, index: 2 }];
-    expect((await read()).picture.total).toBe(5);
+    expect((await read()).rows[0]?.nearness?.total).toBe(5);
   });
 
   test("asks Nomad at most 60 times a minute, while visitors watch three policies and all jobs keep changing", async () => {
