@@ -823,7 +823,7 @@ describe("web UI, tab Placement", () => {
     ];
     const move = { ...firstMove(api), goal: "near", hasFailed: true };
     const ledger = {
-      replacing: [move],
+      moves: [move],
       actions: [{ ...actionOf(move, false), destination: "node-4", outcome: "failed" as const }],
     };
     const movedAtMs = NOW_MS - 2_000_000;

@@ -19,7 +19,9 @@ const ACTION_TEXTS: ReadonlyMap<string, readonly [done: string, dryRun?: string]
 const MAX_DECLINED_LINES = 5;
 
 /** Returns a text such as `made ineligible`. */
-export function actionText({ what, isDryRun }: { what: string; isDryRun: boolean }): string {
+export function actionText(action: { what: string; isDryRun: boolean; outcome?: string | undefined }): string {
+  const { what, isDryRun, outcome } = action;
+  if (outcome === "failed") return "move failed";
   return ACTION_TEXTS.get(what)?.[isDryRun ? 1 : 0] ?? printable(what);
 }
 

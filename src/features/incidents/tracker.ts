@@ -408,9 +408,13 @@ function withActions(incident: Incident, actions: readonly IncidentAction[]): In
   const added = actions.filter(
     ({ node, atMs, what }) => node === finding.nodes[0] && atMs > lastMs && (atMs <= untilMs || what === "eligible"),
   );
-  if (added.length === 0) return incident;
+  // A move's sentences grow once its replacement has landed, or has failed.
+  const known = incident.actions.map(
+    (old) => actions.find((one) => one.atMs === old.atMs && one.reason.startsWith(`${old.reason} `)) ?? old,
+  );
+  if (added.length === 0 && known.every((one, i) => one === incident.actions[i])) return incident;
   // The first action is kept, because it says when the node was taken out.
-  const all = [...incident.actions, ...added];
+  const all = [...known, ...added];
   return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };
 }
 

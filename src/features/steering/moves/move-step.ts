@@ -56,6 +56,12 @@ export interface ClientStanding {
 
 const LANDED = "The replacement landed on";
 
+/** An incident keeps only an action's sentences, and not its outcome. */
+const VERDICTS: Partial<Record<NonNullable<LedgerAction["outcome"]>, string>> = {
+  missed: "The move did not help.",
+  failed: "The replacement has failed.",
+};
+
 export function landingText({ node, rank }: ClientStanding): string {
   return `${LANDED} ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
 }
@@ -69,8 +75,8 @@ export function withReports(ledger: Ledger, reports: readonly MoveReport[]): Led
     const { destination, outcome } = (action.outcome ?? "moving") === "moving" ? report : action;
     // A leader of release 0.14 can have dropped the other fields.
     const { outcome: _, ...fields } = actionOf(move, false);
-    const reason =
-      landing === undefined || action.reason.includes(LANDED) ? action.reason : `${action.reason} ${landing}`;
+    const verdict = outcome === action.outcome ? undefined : VERDICTS[outcome ?? "moving"];
+    const reason = [action.reason, !action.reason.includes(LANDED) && landing, verdict].filter(Boolean).join(" ");
     return { ...fields, reason, ...omitUndefined({ destination, outcome }) };
   });
   return { ...ledger, actions };

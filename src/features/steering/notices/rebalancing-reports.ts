@@ -125,14 +125,24 @@ function reportLines(moves: readonly LedgerAction[], stays: readonly Stay[], now
 }
 
 function moveLines(moves: readonly LedgerAction[]): string[] {
-  const byJob = [...groupByKey(moves, ({ namespace = "", jobId = "" }) => jobText({ namespace, jobId }))];
-  const jobs = byJob.sort(([, a], [, b]) => b.length - a.length).map(([job, { length }]) => `${job} (${length})`);
-  const [missed = 0, failed = 0] = ["missed", "failed"].map((is) => moves.filter((one) => one.outcome === is).length);
+  const [missed = [], failed = []] = ["missed", "failed"].map((is) => moves.filter(({ outcome }) => outcome === is));
+  const others = moves.filter((one) => !missed.includes(one) && !failed.includes(one));
+  const named = (some: readonly LedgerAction[]) => someNames(jobsWithCounts(some));
+  const jobs = counted(jobsWithCounts(others.length > 0 ? others : moves).length, "job");
   return [
-    `IBRL has moved ${counted(moves.length, "allocation")} to rebalance ${counted(jobs.length, "job")}: ${someNames(jobs)}.`,
-    ...(missed > 0 ? [`Nomad placed ${counted(missed, "replacement")} on a client that did not help.`] : []),
-    ...(failed > 0 ? [`${counted(failed, "replacement")} failed.`] : []),
-  ];
+    others.length > 0
+      ? `IBRL has moved ${counted(others.length, "allocation")} to rebalance ${jobs}: ${named(others)}.`
+      : `IBRL has tried to rebalance ${jobs}, without success.`,
+    missed.length > 0 &&
+      `Nomad placed ${counted(missed.length, "replacement")} on a client that did not help: ${named(missed)}.`,
+    failed.length > 0 && `${counted(failed.length, "replacement")} failed: ${named(failed)}.`,
+  ].filter((line) => line !== false);
+}
+
+/** The job with the most moves comes first. */
+function jobsWithCounts(moves: readonly LedgerAction[]): string[] {
+  const byJob = [...groupByKey(moves, ({ namespace = "", jobId = "" }) => jobText({ namespace, jobId }))];
+  return byJob.sort(([, a], [, b]) => b.length - a.length).map(([job, { length }]) => `${job} (${length})`);
 }
 
 function counted(count: number, noun: string): string {

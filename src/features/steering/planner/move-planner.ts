@@ -32,6 +32,7 @@ import {
   isSingle,
   leaveModeOf,
   movableAllocations,
+  nameOf,
   NO_POLICY,
   policiesOf,
   type MovableAllocation,
@@ -172,13 +173,13 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     return hasNoMode || selectJob(selection, repair) === "excepted";
   }
 
-  /** A leader that lacks the move's record or the ranks can tell only whether the replacement has come back. */
-  hasMissed({ allocationId, goal }: StoredMove, { job, all, replacement }: Placed, { following }: Ledger): boolean {
+  /** A replacement on the same client has always missed. Without the move's record or the ranks, no more is known. */
+  hasMissed({ allocationId }: StoredMove, { job, all, replacement }: Placed, { following }: Ledger): boolean {
     const attempt = following?.groupAttempts?.find((one) => one.allocationId === allocationId);
     const isKnown = attempt !== undefined && this.#cluster.clients.some(({ id }) => id === replacement.clientId);
     const isGain = isKnown ? hasGained(attempt, this.#observe(job, all)) : undefined;
     const isBack = all.some(({ id, clientId }) => id === allocationId && clientId === replacement.clientId);
-    return goal !== undefined && (isGain === undefined ? isBack : !isGain);
+    return isBack || isGain === false;
   }
 
   async findNextMove(round: Round, mayCheck: (job: JobName) => boolean): Promise<MoveStep> {
@@ -385,7 +386,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const { allocation, client, goal } = candidate;
     return {
       phase: "stopping",
-      node: client.node ?? client.id,
+      node: nameOf(client),
       namespace,
       jobId,
       group: allocation.group,

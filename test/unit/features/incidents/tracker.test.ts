@@ -351,6 +351,15 @@ describe("trackIncidents", () => {
     expect(night.pass(20).incidents[0]?.actions).toEqual(own);
   });
 
+  test("learns later that a move has failed", () => {
+    const move = { atMs: at(120), node: "a", what: "moved", reason: "Allocation 1 of job api.", isDryRun: false };
+    const night = new Night().pass(300, fault(["a"], 0));
+    for (const one of [move, { ...move, reason: `${move.reason} The replacement has failed.` }]) {
+      night.rest.actions = [one];
+      expect(night.pass(20, fault(["a"], 0)).incidents[0]?.actions).toEqual([one]);
+    }
+  });
+
   test("deletes after 30 days, and degraded incidents before bad ones", () => {
     const [old] = new Night().pass(60, fault(["a"], 0)).pass(10).incidents as [Incident];
     const keptAfter = (days: number) =>

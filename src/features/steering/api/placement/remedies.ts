@@ -34,6 +34,7 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
     "not-rescheduled": "Allow attempts in the group's `reschedule` block.",
     "restarts-itself": `A template of the group lists its own service. ${SIGNAL}`,
     "restarts-others": `A template of another job or group lists the service. ${SIGNAL}`,
+    "unknown-lookup": `A template looks up a service whose name its job does not show. ${SIGNAL}`,
     "no-check": "Add a check to the service that takes the requests.",
     "no-shutdown-delay": 'Add `shutdown_delay = "20s"` to the group, or to the task that declares the service.',
     "must-not-overlap":
@@ -47,6 +48,7 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
     "local-data": 'If the data may stay behind, add `ibrl_leave_data = "true"` to the group\'s `meta`.',
     "is-primary": "Switch the primary over to an allocation on a better client.",
     "serves-alone": "Switch the service over to another allocation, or repair those that are not ready.",
+    "in-maintenance": "End the maintenance in Consul with `consul maint -disable`.",
     "none-serving": REPAIR_OTHERS,
     "too-few-serving": REPAIR_OTHERS,
     "too-few-healthy": REPAIR_OTHERS,

@@ -98,13 +98,23 @@ describe("RebalancingReports", () => {
     expect(await cluster.reportsWithin(9)).toEqual([]);
     expect(await cluster.reportsWithin(1)).toEqual([
       [
-        "IBRL has moved 2 allocations to rebalance 2 jobs: shop/web (1) and shop/mail (1).",
-        "Nomad placed 1 replacement on a client that did not help.",
-        "1 replacement failed.",
+        "IBRL has tried to rebalance 2 jobs, without success.",
+        "Nomad placed 1 replacement on a client that did not help: shop/web (1).",
+        "1 replacement failed: shop/mail (1).",
         "3 jobs are still uneven.",
         `shop/cart and shop/stock: ${NO_ROOM_TEXT}`,
         "shop/web: An operator has paused all moves.",
       ],
+    ]);
+  });
+
+  test("counts only the moves that have helped", async () => {
+    const cluster = await settledCluster();
+    cluster.move("web");
+    cluster.move("cart", { outcome: "missed" });
+    expect((await cluster.reportsWithin(1))[0]).toEqual([
+      "IBRL has moved 1 allocation to rebalance 1 job: shop/web (1).",
+      "Nomad placed 1 replacement on a client that did not help: shop/cart (1).",
     ]);
   });
 

@@ -48,7 +48,9 @@ describe("a move in the history", () => {
     expect(await history()).toMatchObject([{ ...fields, outcome: "moving" }]);
     replacementIn("api").isHealthy = true;
     await model.passSeconds(15);
-    expect((await history())[0]).toMatchObject({ ...fields, outcome });
+    const [move] = await history();
+    expect(move).toMatchObject({ ...fields, outcome });
+    expect(move?.reason.endsWith(" The move did not help.")).toBe(outcome === "missed");
   });
 
   test("has failed if its replacement crashes, even if the next one serves", async () => {
@@ -59,7 +61,19 @@ describe("a move in the history", () => {
     await crash("api");
     job.allocations.push(rescheduled);
     await model.passSeconds(30);
-    expect(await history()).toMatchObject([{ destination: "node-2", outcome: "failed" }]);
+    const reason = expect.stringMatching(/ on node-2\. The replacement has failed\.$/) as string;
+    expect(await history()).toMatchObject([{ destination: "node-2", outcome: "failed", reason }]);
+  });
+
+  test("has missed if its replacement is on the same client, although that has a better rank by now", async () => {
+    const { model, secondsUntilStop, replacementIn, history } = cluster();
+    model.addJobOnNodes("api", [3, 1, 2], { ...FOLLOWS, group: { Affinities }, replacesOnNode: 3 });
+    await secondsUntilStop("api");
+    model.ranks = [1, 1, 1, 3];
+    await model.passSeconds(30);
+    replacementIn("api").isHealthy = true;
+    await model.passSeconds(15);
+    expect(await history()).toMatchObject([{ node: "node-3", destination: "node-3", outcome: "missed" }]);
   });
 
   test("has the goal faulty if it leaves an ineligible node", async () => {
@@ -87,7 +101,8 @@ describe("a move in the history", () => {
     model.startFollowingLeader();
     replacementIn("api").isHealthy = true;
     await model.passSeconds(30);
-    expect(await history()).toMatchObject([{ ...kept[0], jobId: "api", goal: "crowding", outcome: "missed" }]);
+    const reason = `${kept[0]?.reason} The move did not help.`;
+    expect(await history()).toMatchObject([{ ...kept[0], reason, jobId: "api", goal: "crowding", outcome: "missed" }]);
   });
 });
 
