@@ -802,7 +802,7 @@ describe("web UI, tab Placement", () => {
         await openTab(page);
         await heading(
           page,
-          `${id} is blocked. Moves are paused. 2 of 3 allocations run beside primary.postgres in zone-b.`,
+          `The job ${id} is blocked. Moves are paused. 2 of 3 allocations run beside primary.postgres in zone-b.`,
         );
         await page.getByText(/^Moves are paused until/).waitFor();
         await page.getByRole("row", { name: id }).getByText("blocked: no room").waitFor();
@@ -845,7 +845,7 @@ describe("web UI, tab Placement", () => {
         await openTab(page);
         await heading(
           page,
-          "A move of api has failed. search and mail are uneven. 3 of 3 allocations run beside primary.postgres in zone-b.",
+          "A move of api has failed. The jobs search and mail are uneven. 2 of 3 allocations run beside primary.postgres in zone-b.",
         );
         expect(await page.locator(".moves td:nth-child(5)").allInnerTexts()).toEqual([
           "too few near the database",
@@ -853,6 +853,7 @@ describe("web UI, tab Placement", () => {
           "failover",
           "pause",
         ]);
+        await page.setViewportSize({ width: 1_280, height: 1_700 });
         await savePicture(page, "placement-needs-a-person");
         await expectAccessible(page);
         await page.getByRole("searchbox").fill(formatUtcTime(movedAtMs, NOW_MS));
@@ -861,7 +862,7 @@ describe("web UI, tab Placement", () => {
           "node-4",
         ]);
         await page.getByRole("searchbox").fill("");
-        await page.setViewportSize({ width: 390, height: 800 });
+        await page.setViewportSize({ width: 390, height: 3_000 });
         await savePicture(page, "placement-needs-a-person-phone");
       },
     );

@@ -25,8 +25,8 @@ const failover = json.object({
   from: json.optional(json.text),
   to: json.optional(json.text),
   /**
-   * The jobs that have had to move, by jobKey(), until the outcome is final. `places` is a hash of where a job ran at first,
-   * and `doneAtMs` is absent while it is behind.
+   * The jobs that have had to move, by jobKey(), until the outcome is final. `places` is a hash of a job's clients until
+   * those change, and `doneAtMs` is absent while the job is behind.
    */
   movers: json.arrayOrEmpty(
     json.object({ key: json.text, places: json.optional(json.text), doneAtMs: json.optional(json.time) }),

@@ -1,9 +1,9 @@
 /** Says whether the leader can move a task group's allocations, now and at the next failover. It is pure. */
-import { jobKey } from "../../../agents/nomad/job-name.js";
+import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
 import type { NamespacePermission } from "../../placement/leader/leader-report.js";
 import { ONE_TARGET_ADVICE } from "../../placement/targets/one-target.js";
-import type { Following, StoredMove } from "../ledger.js";
+import type { Following, Repair, StoredMove } from "../ledger.js";
 import { classOf, failedCallText } from "../moves/stay-reason.js";
 import type { RankedGroup, RankedJob } from "./ranked-job.js";
 
@@ -11,6 +11,8 @@ export interface FollowingInputs {
   stays: Following["stays"];
   /** The moves that have not ended. */
   moves?: readonly StoredMove[];
+  /** The failed replacements that are not healthy yet. They can outlast their moves. */
+  repairs?: readonly Repair[];
   /** Sentences about the pauses that apply to all jobs. */
   pauses: readonly string[];
   /** True while no placement leader holds the lock. */
@@ -58,6 +60,12 @@ export function healthyMoveFrom(job: RankedJob, group: RankedGroup, { moves }: F
   const move = moves?.find((one) => jobKey(one) === jobKey(job) && one.group === group.name);
   const missing = (group.count ?? 0) - group.copies.length;
   return move?.hasFailed || missing > 1 || group.problems.length > 1 ? undefined : move?.node;
+}
+
+/** Returns the group's move whose replacement has failed, until that is repaired. */
+export function failedMoveOf(name: JobName & { group: string }, { moves = [], repairs = [] }: FollowingInputs) {
+  const failed = [...moves.filter(({ hasFailed }) => hasFailed), ...repairs];
+  return failed.find((one) => jobKey(one) === jobKey(name) && one.group === name.group);
 }
 
 function severalPoliciesText(policies: readonly string[]): string {

@@ -26,6 +26,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const inputs = {
     stays: pauseStatusIn(documents, nowMs) === undefined ? stays.map((stay) => withoutPause(stay, nowMs)) : stays,
     moves: ledger?.moves ?? [],
+    repairs: ledger?.repairs?.filter(({ holds }) => holds !== "none") ?? [],
     isLeaderless: lock === undefined,
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,

@@ -1,6 +1,6 @@
 /** Keeps the tally of the jobs that follow a failover, and puts it into words. It does no I/O. */
 import { jobKey } from "../../../agents/nomad/job-name.js";
-import { omitUndefined } from "../../../base/omit-undefined.js";
+import { shortenOutsideCommands } from "../../../base/text/shell-word.js";
 import { formatTimeSpan } from "../../../base/text/time-text.js";
 import type { Failover } from "../../placement/targets/stored-failovers.js";
 import { jobText } from "../moves/move-step.js";
@@ -15,7 +15,7 @@ export function isBehind({ doneAtMs }: Failover["movers"][number]): boolean {
 }
 
 /**
- * Returns the `movers` with the news of these jobs. A job that is in its place on the same clients as before has not
+ * Returns the `movers` with the news of these jobs. A job that is in its place and has never changed its clients has not
  * followed, but needed no move, and leaves the list.
  */
 export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], nowMs: number): Failover["movers"] {
@@ -23,9 +23,10 @@ export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], 
   for (const job of jobs) {
     const key = jobKey(job);
     const known = byKey.get(key);
-    if (job.state !== "placed") byKey.set(key, { key, ...omitUndefined({ places: (known ?? job).places }) });
-    else if (known === undefined || known.places === job.places) byKey.delete(key);
-    else byKey.set(key, { ...known, doneAtMs: known.doneAtMs ?? nowMs });
+    const hasStayed = known === undefined || known.places === job.places;
+    if (job.state !== "placed") byKey.set(key, hasStayed ? { key, places: job.places } : { key });
+    else if (hasStayed) byKey.delete(key);
+    else byKey.set(key, { key, doneAtMs: known.doneAtMs ?? nowMs });
   }
   return [...byKey.values()];
 }
@@ -51,7 +52,7 @@ export function outcomeLines(failover: Failover, jobs: readonly JobProgress[]): 
     summaryOf(failover),
     ...behind
       .slice(0, MAX_NAMED_JOBS)
-      .map(({ name, reason }) => `${name} did not: ${reason.slice(0, MAX_REASON_LENGTH)}`),
+      .map(({ name, reason }) => `${name} did not: ${shortenOutsideCommands(reason, MAX_REASON_LENGTH)}`),
     ...(more > 0 ? [`And ${more} more did not.`] : []),
   ];
 }

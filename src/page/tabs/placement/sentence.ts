@@ -42,7 +42,8 @@ function namesOf(rows: readonly PageRow[]): string {
 }
 
 function stateSentence(rows: readonly PageRow[], state: string): string | false {
-  return rows.length > 0 && `${namesOf(rows)} ${rows.length === 1 ? "is" : "are"} ${state}.`;
+  const article = rows.length > MAX_NAMES ? "" : rows.length === 1 ? "The job " : "The jobs ";
+  return rows.length > 0 && `${article}${namesOf(rows)} ${rows.length === 1 ? "is" : "are"} ${state}.`;
 }
 
 function pauseSentence({ pause, pauses }: PagePlacement): string | false {

@@ -6,6 +6,7 @@ import {
 } from "../../../../src/features/placement/targets/stored-failovers.js";
 import { type JobSpec, LONGEST_MIN_HEALTHY_TIME_MS, MINUTE_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
+import { isWorker, servesCallers } from "../registry.js";
 import type { World } from "../world.js";
 
 /** A leader that freezes between its reading and its write can store an outcome this much later. */
@@ -17,7 +18,7 @@ const CORRECTED_WITHIN_MS = LONGEST_MIN_HEALTHY_TIME_MS + 2 * MINUTE_MS;
 interface Seen {
   /** The last time at which the job was as near as its blocks could ask. */
   nearAtMs: number;
-  /** The last time at which a group of the job had too few healthy allocations near. */
+  /** The last time at which a group of the job had too few allocations near that serve. */
   awayAtMs: number;
 }
 
@@ -107,7 +108,7 @@ export class Outcomes {
       const inPlace = live.filter((one) => near.includes(one) || isRunnerUp(one.placed.client));
       const wanted = spec.hasSpread ? Math.ceil(count / 2) : count;
       const possible = spec.hasDistinctHosts ? Math.max(1, best.length) : count;
-      const healthy = near.filter(({ isHealthy }) => isHealthy);
+      const healthy = near.filter((one) => one.isHealthy && (isWorker(one) || servesCallers(one, timeline.nowMs)));
       return { isNear: inPlace.length >= Math.min(wanted, possible), isAway: healthy.length < wanted };
     });
     const seen = this.#seenOf(job, host);

@@ -5,6 +5,7 @@ import type { GroupAllocation } from "../../../../agents/nomad/steering/allocati
 import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { groupBy } from "../../../../base/group-by.js";
 import type { NodeView } from "../../../../beacon/trust/node-view.js";
+import { failedMoveOf } from "../../explain/following.js";
 import { groupLabel } from "../../explain/group-summary.js";
 import { type ExplanationInputs, explainJob, type GroupExplanation } from "../../explain/job-explanation.js";
 import { type ClusterFacts, RankedJobReader } from "../../explain/job-reader.js";
@@ -47,7 +48,7 @@ export async function completeJobs(
 }
 
 function isLive({ state }: LocatedAllocation): boolean {
-  return state !== "leaving" && state !== "unknown";
+  return !["leaving", "failed", "unknown"].includes(state);
 }
 
 /** A signed workload has no version, so only the leader can report a failed update. */
@@ -123,13 +124,17 @@ export function groupsInLedger(
     const one = workloads.get(stay.allocationId);
     return one === undefined ? [] : { namespace: one.namespace, jobId: one.job, group: one.taskGroup, stay };
   });
-  const moving = inputs.moves.map(({ namespace, jobId, group }) => ({ namespace, jobId, group, stay: undefined }));
+  const moving = [...inputs.moves, ...inputs.repairs].map(({ namespace, jobId, group }) => ({
+    namespace,
+    jobId,
+    group,
+    stay: undefined,
+  }));
   return groupBy([...moving, ...staying], groupKey).map((entries) => {
     const [name] = entries;
     const stays = entries.flatMap(({ stay }) => stay ?? []);
     const facts = { stays, isMoving: stays.length < entries.length, isPaused: inputs.pauses.length > 0, balance: null };
-    const hasFailed = inputs.moves.some((move) => move.hasFailed && groupKey(move) === groupKey(name));
-    const failure = hasFailed ? { code: "move-failed", text: "" } : undefined;
+    const failure = failedMoveOf(name, inputs) && { code: "move-failed", text: "" };
     const state = withRemedy(moveStateOf({ mode: "true", failure, ...facts }));
     const row = {
       label: jobText(name),

@@ -18,6 +18,7 @@ const NOMAD_CHOSE = "Nomad kept choosing other clients. Check the job's constrai
 const REMEDIES: ReadonlyMap<string, string> = new Map(
   Object.entries({
     "move-failed": "The group lacks an allocation. `nomad job status JOB` shows why its replacement is not healthy.",
+    "awaits-repair": "Repair the job whose move has failed, or change or stop it.",
     "no-leader": "Start a controller. `hypercore cluster leader` says why none leads.",
     "no-permission": "Run `hypercore install --follow-namespace NAMESPACE`, and repeat the flag for each namespace.",
     "ranks-frozen": "`hypercore policy list` shows why the ranks are not updated.",

@@ -3,7 +3,7 @@ import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
 import { isRebalancing } from "../../planner/goals.js";
 import type { GroupRanking } from "../allowed-nodes.js";
-import { type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
+import { failedMoveOf, type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
 import { type Copy, type JudgedNearness, judgeNearness, type NearnessInputs } from "./nearness.js";
 import { type Balance, type GroupRow, type MoveState, moveStateOf, type Reason } from "./row.js";
 
@@ -94,8 +94,8 @@ function obstacleInCluster(
   return areRanksCurrent ? undefined : { code: "ranks-frozen", text: `The ranks of ${policy} are frozen.` };
 }
 
-function failureOf({ job, group }: GroupRanking, { moves = [] }: FollowingInputs): Reason | undefined {
-  const move = moves.find((one) => one.hasFailed && jobKey(one) === jobKey(job) && one.group === group.name);
+function failureOf({ job, group }: GroupRanking, inputs: FollowingInputs): Reason | undefined {
+  const move = failedMoveOf({ ...job, group: group.name }, inputs);
   if (move === undefined) return undefined;
   const failed = `IBRL moved an allocation off ${move.node}, and its replacement has failed.`;
   return { code: "move-failed", text: [failed, ...group.problems].join(" ") };

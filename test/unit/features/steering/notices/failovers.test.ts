@@ -242,6 +242,16 @@ describe("Failovers with given places", () => {
     expect((await pass(6))?.outcome?.lines[0]).toBe(line);
   });
 
+  test("does not say that a job needed no move if it has left its clients and returned", async () => {
+    const world: World = { jobs: { till: NEAR }, stays: staying({ code: "queued" }) };
+    const pass = await failOver(world);
+    await pass(1);
+    world.jobs = { till: FAR };
+    await pass(1);
+    Object.assign(world, { jobs: { till: NEAR }, stays: [] });
+    expect((await pass(2))?.outcome?.lines).toEqual(["1 of 1 job followed within 2 min."]);
+  });
+
   test("corrects the outcome for each job that follows late, and sends it again when no job is moving", async () => {
     const world: World = { jobs: { cart: FAR, till: FAR } };
     const pass = await failOver(world);

@@ -2,7 +2,7 @@ import type { PagePlacement } from "../../../../../../src/features/steering/api/
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
 import { BALANCE_WORDS, placesText, stateText } from "../../../../../../src/features/steering/explain/row/words.js";
-import type { LedgerAction } from "../../../../../../src/features/steering/ledger.js";
+import type { Ledger, LedgerAction } from "../../../../../../src/features/steering/ledger.js";
 import { healthyAffinity, sideSpread } from "../../../../../../src/features/steering/ranks/blocks.js";
 import { manualClock } from "../../../../../harness/manual-clock.js";
 import { NOW_MS } from "../../../../../harness/records.js";
@@ -155,9 +155,12 @@ describe("PlacementReader", () => {
     expect(result.rows.map(({ state }) => state?.reason?.text)).toEqual([remedy, "", remedy, undefined]);
   });
 
-  test("puts a job with a failed move first", async () => {
+  test.each<[string, Partial<Ledger>]>([
+    ["during the move", { moves: [{ ...MOVE, hasFailed: true }] }],
+    ["until its repair", { repairs: [{ ...MOVE, failedAtMs: NOW_MS - 7_200_000, holds: "job" }] }],
+  ])("puts a job with a failed move first, %s", async (_, ledger) => {
     const jobs = [REPLACED, { ...rebalanced("search", [1, 2]), group: { EphemeralDisk: { Sticky: true } } }];
-    const result = await setUp({ jobs, ledger: { moves: [{ ...MOVE, hasFailed: true }] } }).read();
+    const result = await setUp({ jobs, ledger }).read();
     expect(rowsOf(result).map((row) => row[3])).toEqual(["blocked: its move failed", "blocked: sticky disk"]);
   });
 
