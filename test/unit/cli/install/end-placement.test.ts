@@ -63,6 +63,7 @@ describe("endPlacement", () => {
   test("puts an instance back into rotation that a dead leader has marked", async () => {
     const model = new EligibilityModel(3);
     model.addJobOnNodes("shop", [1, 2, 3]);
+    model.marks.isAllowed = true;
     await model.marks.addMarks("node-3", ["_nomad-task-shop-2-group-web"]);
     expect(model.marks.present).toHaveLength(1);
     await uninstall(model);
