@@ -15,8 +15,8 @@ export function isBehind({ doneAtMs }: Failover["movers"][number]): boolean {
 }
 
 /**
- * Returns the `movers` with the news of these jobs. A job that is in its place and has never changed its clients has not
- * followed, but needed no move, and leaves the list.
+ * Returns the `movers`, updated with these jobs' progress. A job that is in its place without a change of its clients needed
+ * no move, and leaves the list.
  */
 export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], nowMs: number): Failover["movers"] {
   const byKey = new Map(movers.map((one) => [one.key, one]));

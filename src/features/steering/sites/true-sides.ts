@@ -4,13 +4,24 @@
  */
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { certainZonesOf, type Target } from "../../placement/targets/target.js";
-import type { RankedClient, Side } from "../ranks/rank.js";
-import type { Standings } from "../ranks/standings.js";
+
+type Side = "near" | "far";
+
+interface Cluster {
+  clients: readonly { id: string; node: string | undefined }[];
+  nodes: readonly NodeView[];
+}
+
+/** The parts of a policy's standings that tell the sides. */
+interface Measured {
+  farNodes: ReadonlySet<string> | undefined;
+  byNode: ReadonlyMap<string, { state: string }>;
+}
 
 /** The result is keyed by the client's ID, and lacks the clients whose side is unknown. */
 export function trueSidesOf(
-  { clients, nodes }: { clients: readonly RankedClient[]; nodes: readonly NodeView[] },
-  { farNodes, byNode }: Pick<Standings, "farNodes" | "byNode">,
+  { clients, nodes }: Cluster,
+  { farNodes, byNode }: Measured,
   targets: readonly Target[],
 ): Map<string, Side> {
   const labels = new Map(nodes.map(({ name, state }) => [name, state?.record.zone]));
