@@ -6,6 +6,7 @@ import { slowPortText } from "../../beacon/diagnosis/causes/words.js";
 import { type FaultLevel, KINDS } from "../../beacon/diagnosis/kinds.js";
 import type { DownWorkloadReport } from "../../beacon/diagnosis/summary/down-workloads.js";
 import { type EndedFault, isBadFault } from "../../beacon/diagnosis/summary/faults.js";
+import type { LatencyRise } from "../../beacon/diagnosis/summary/latency-rises.js";
 import { firstNamesText, reportedFailures } from "../../beacon/diagnosis/summary/own-failures.js";
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
 import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
@@ -380,12 +381,15 @@ function lastFaultText(last: EndedFault | undefined, nowMs: number): string | un
 
 function risesText({ rises: [first, ...others] = [] }: ClusterHealth): string | undefined {
   if (first === undefined) return undefined;
-  const zones = "zones" in first ? [...new Set(first.zones)].map((zone) => labelText("zone", zone)) : [];
-  const where =
-    "node" in first ? `of ${first.node}` : `${zones.length > 1 ? "between" : "within"} ${zones.join(" and ")}`;
   const usual = timeText(first.usualUs).replace(" ms", "");
   const more = others.length === 0 ? "" : ` It has also risen in ${pluralize(others.length, "other place")}.`;
-  return `The latency ${where} is ${timeText(first.rttUs)}, usually ${usual}.${more}`;
+  return `The latency ${risePlaceText(first)} is ${timeText(first.rttUs)}, usually ${usual}.${more}`;
+}
+
+function risePlaceText(rise: LatencyRise): string {
+  if (!("zones" in rise)) return `of ${"node" in rise ? rise.node : pluralize(rise.links, "link")}`;
+  const [a, b] = rise.zones.map((zone) => labelText("zone", zone));
+  return a === b ? `within ${a}` : `between ${a} and ${b}`;
 }
 
 function slowPortsText({ slowPorts: [first, ...others] = [] }: ClusterHealth): string | undefined {

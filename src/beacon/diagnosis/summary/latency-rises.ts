@@ -5,12 +5,17 @@
 import type { LinkView } from "../../quality/links.js";
 import { median } from "../../quality/statistics.js";
 
-/** The medians of the risen links of one node, between two zones, or within a zone if both names are the same. */
+/**
+ * The medians of the risen links of one node, between two zones, or within a zone if both names are the same. Links that
+ * have no such place, as between zones without labels, are only counted.
+ */
 export type LatencyRise = Subject & { rttUs: number; usualUs: number };
-type Subject = { node: string } | { zones: readonly [string, string] };
+type Subject = { node: string } | { zones: readonly [string, string] } | { links: number };
 
 const MIN_RISE_FACTOR = 2;
 const MIN_RISE_US = 200;
+/** Links without a place count from this number, and from this share of all links. */
+const MIN_SCATTERED = { links: 2, share: 0.1 };
 
 /** Returns the rises, beginning with the one that covers most links. One that others mostly explain is left out. */
 export function findLatencyRises(
@@ -34,10 +39,15 @@ export function findLatencyRises(
   )) {
     if (risen.filter((link) => unexplained.has(link)).length * 2 <= all.length) continue;
     for (const link of risen) unexplained.delete(link);
-    const rttUs = median(risen.map(({ rtt }) => rtt?.p50Us)) ?? 0;
-    rises.push({ ...subject, rttUs, usualUs: median(risen.map(({ usualUs }) => usualUs)) ?? 0 });
+    rises.push(riseOf(subject, risen));
   }
-  return rises;
+  const areMany = unexplained.size >= Math.max(MIN_SCATTERED.links, MIN_SCATTERED.share * links.length);
+  return areMany ? [...rises, riseOf({ links: unexplained.size }, [...unexplained])] : rises;
+}
+
+function riseOf(subject: Subject, risen: readonly LinkView[]): LatencyRise {
+  const rttUs = median(risen.map(({ rtt }) => rtt?.p50Us)) ?? 0;
+  return { ...subject, rttUs, usualUs: median(risen.map(({ usualUs }) => usualUs)) ?? 0 };
 }
 
 function hasRisen({ rtt, usualUs = Infinity }: LinkView): boolean {

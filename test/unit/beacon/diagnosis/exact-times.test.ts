@@ -97,7 +97,10 @@ describe("the usual latency", () => {
   const acrossZones = (from: number, to: number) => from <= 2 !== to <= 2;
   const ofHost = (from: number, to: number) => from === 3 || to === 3;
 
+  const ofTwoLinks = (from: number, to: number) => from + to === 5;
+
   test.each([
+    ["The latency of 2 links is 0.8 ms, usually 0.3.", ofTwoLinks, 0.5, 2.5],
     ["The latency between zone a and zone b is 1.2 ms, usually 0.3.", acrossZones, 0.9, 2.5],
     ["The latency of host-3 is 1.9 ms, usually 0.3.", ofHost, 1.6, 21],
   ])("says '%s', and stays green without a write", async (text, isHit, extraMs, minutesBefore) => {
