@@ -115,6 +115,7 @@ test("probe --key-file: succeeds with the shared key, and explains a wrong key o
   const right = await probe(address, "-c", "3", "-i", "20ms", "--key-file", keyFile("right", `${KEY}\n`));
   expect(right.stdout).toMatch(/authenticated\), 112 bytes/);
   expect(right).toMatchObject({ code: 0, stderr: "", stdout: expect.stringContaining("3 sent, 3 received") });
+  expect(right.stdout).toMatch(/^seq=0 {2}[\d.]+ ms$/m);
   expect(right.stdout).toContain(process.platform === "linux" ? "timing  exact" : "timing  inexact");
   const wrong = await probe(address, "-c", "2", "-i", "20ms", "-W", "100ms", "--key-file", keyFile("wrong", "another"));
   expect(wrong.code).toBe(1);

@@ -12,34 +12,46 @@ export interface KernelClockDeps {
   wallNs(): bigint;
 }
 
-/** A smaller change of the offset only corrects an earlier reading of the two clocks. */
-const MIN_STEP_NS = 5_000n;
+/** The offset is first read this often, because cold code and interruptions make single readings vague. */
+const READINGS_AFTER_STEP = 20;
+/** Readings contradict each other only beyond the clocks' resolution. */
+const RESOLUTION_NS = 1_000n;
 
 export class KernelClock {
-  #offsetNs = 0n;
+  /** All readings since the last step put the offset between these bounds. */
+  #offset = { leastNs: 0n, mostNs: 0n };
   #stepNoticedNs = 0n;
 
   constructor(private readonly deps: KernelClockDeps) {}
 
   /** Follows a step of the wall clock, and returns the monotonic time. Call it before the first packet. */
   synchronize(): bigint {
-    const beforeNs = this.deps.monotonicNs();
-    const wallNs = this.deps.wallNs();
-    const afterNs = this.deps.monotonicNs();
-    // The offset moves only as far as these readings prove it wrong, so an interruption between them does no harm.
-    const [leastNs, mostNs] = [wallNs - afterNs, wallNs - beforeNs];
-    const offsetNs = this.#offsetNs < leastNs ? leastNs : this.#offsetNs > mostNs ? mostNs : this.#offsetNs;
-    const changeNs = offsetNs - this.#offsetNs;
-    if (changeNs >= MIN_STEP_NS || changeNs <= -MIN_STEP_NS) this.#stepNoticedNs = afterNs;
-    this.#offsetNs = offsetNs;
-    return afterNs;
+    const nowNs = this.#readClocks();
+    if (nowNs === this.#stepNoticedNs) for (let count = 0; count < READINGS_AFTER_STEP; count += 1) this.#readClocks();
+    return nowNs;
   }
 
   /** A timestamp is "unknown" if it may be from before a step. */
   toMonotonic(wallNs: bigint): KernelTime {
     const nowNs = this.synchronize();
-    const atNs = wallNs - this.#offsetNs;
+    const atNs = wallNs - this.#offset.leastNs;
     return atNs > this.#stepNoticedNs && atNs <= nowNs ? atNs : "unknown";
+  }
+
+  /** Narrows the offset's bounds, or replaces them if this reading contradicts them. Returns the monotonic time. */
+  #readClocks(): bigint {
+    const beforeNs = this.deps.monotonicNs();
+    const wallNs = this.deps.wallNs();
+    const afterNs = this.deps.monotonicNs();
+    const [leastNs, mostNs, known] = [wallNs - afterNs, wallNs - beforeNs, this.#offset];
+    if (leastNs > known.mostNs + RESOLUTION_NS || mostNs < known.leastNs - RESOLUTION_NS) {
+      this.#offset = { leastNs, mostNs };
+      this.#stepNoticedNs = afterNs;
+    } else {
+      if (leastNs > known.leastNs) known.leastNs = leastNs;
+      if (mostNs < known.mostNs) known.mostNs = mostNs;
+    }
+    return afterNs;
   }
 }
 

@@ -7,7 +7,8 @@
  *
  * The round-trip time is (T4 − T1) − (T3 − T2), and each host measures its own difference. The time is exact if the
  * kernels give all four timestamps. T3 − T2 then comes in a follow-up (stamp-packet.ts), usually with the next reply.
- * Samples must not wait for that, so each has the exact time of the probe before it.
+ * Samples must not wait for that, so each has the exact time of the probe before it. If the two clocks' rates differ by
+ * 10 ppm, each 100 ms that a probe waits for the reflector adds an error of 1 µs.
  *
  * Otherwise T3 − T2 comes from the reply itself. If this host's kernel gives no T1 either, it is the midpoint of two
  * clock readings around the send call, which takes about 0.1 ms.

@@ -181,7 +181,7 @@ export class Reflector {
     const { key } = entry.sender;
     const arrivedNs = knownNs(arrival);
     if (arrivedNs !== undefined && this.hostDelaysUs.length < MAX_HOST_DELAYS)
-      this.hostDelaysUs.push(Math.max(0, Number(readNs - arrivedNs)) / 1_000);
+      this.hostDelaysUs.push(Number(readNs - arrivedNs) / 1_000);
     session.answeredNs = readNs;
     const reply = this.replyTo(probe, session.accept(probe.sequence), datagram);
     session.recordExchange(probe.sequence, probe.timestamp, reply.timestamp);

@@ -79,10 +79,12 @@ export class TwinSockets {
     for (const fd of [this.#twin, this.receiver]) this.#set(fd, SO_REUSEADDR, 0);
   }
 
-  /** Returns when the packet arrived that Node.js has just read. */
-  arrival(): KernelTime {
+  /** Returns when the packet arrived that Node.js has just read, at the monotonic time `readNs`. */
+  arrival(readNs: bigint): KernelTime {
     if (this.libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec) < 0) return "unknown";
-    return this.#clock.toMonotonic(timespecNs(this.#timespec));
+    const atNs = this.#clock.toMonotonic(timespecNs(this.#timespec));
+    // The kernel takes a moment to switch the timestamps on. For a packet without one, it returns the present time.
+    return atNs !== "unknown" && atNs < readNs ? atNs : "unknown";
   }
 
   /** Returns when the packet entered the host's send queue. That is "unknown" if it was refused, or waits for ARP. */

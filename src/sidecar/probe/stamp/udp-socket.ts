@@ -45,7 +45,10 @@ export class UdpSocket {
       lookup: (host, _options, done) => done(null, host, family === "ipv4" ? 4 : 6),
     });
     // The handler is registered before binding, and reads the clock before anything else is done with a packet.
-    socket.on("message", (bytes, from) => onMessage(bytes, from, process.hrtime.bigint(), twins?.arrival()));
+    socket.on("message", (bytes, from) => {
+      const readNs = process.hrtime.bigint();
+      onMessage(bytes, from, readNs, twins?.arrival(readNs));
+    });
     const listening = once(socket, "listening");
     socket.bind({ ...(twins ? { fd: twins.receiver } : { address, port }), exclusive: true });
     twins?.lockPort();

@@ -3,13 +3,14 @@ import { KernelClock } from "../../../../../src/sidecar/probe/stamp/kernel-clock
 const MS = 1_000_000n;
 
 /** Each reading of the wall clock takes `host.readingNs`, and happens in the middle of that time. */
-function bench() {
-  const host = { nowNs: 5_000n * MS, offsetNs: 1_795_464_000_000n * MS, readingNs: 200n };
+function bench(firstReadingNs = 200n) {
+  const host = { nowNs: 5_000n * MS, offsetNs: 1_795_464_000_000n * MS, readingNs: firstReadingNs };
   const clock = new KernelClock({
     monotonicNs: () => host.nowNs,
     wallNs: () => (host.nowNs += host.readingNs) - host.readingNs / 2n + host.offsetNs,
   });
   clock.synchronize();
+  host.readingNs = 200n;
   /** Lets a packet arrive and `meanwhile` happen before it is read. Returns the error of its converted time. */
   const errorNs = (meanwhile: () => unknown = () => {}): number | "unknown" => {
     const arrivedNs = (host.nowNs += 1_000n * MS);
@@ -25,6 +26,10 @@ function bench() {
 describe("KernelClock", () => {
   test("converts a timestamp without the time that its packet has waited", () => {
     expect(bench().errorNs()).toBeLessThanOrEqual(100);
+  });
+
+  test("does not take the correction of slow first readings for a step", () => {
+    expect(bench(80_000n).errorNs()).toBeLessThanOrEqual(100);
   });
 
   test("is not disturbed by an interruption while it reads the clocks", () => {

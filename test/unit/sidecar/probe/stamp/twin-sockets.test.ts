@@ -53,6 +53,13 @@ describe("UdpSocket with the kernel's timestamps", () => {
     });
   }
 
+  linuxTest("stamps the first packet of each new socket", async () => {
+    for (let count = 0; count < 20; count += 1) {
+      const { socket } = await open("127.0.0.1");
+      expect(socket.send(PACKET, socket.endpoint)).toEqual(expect.any(BigInt));
+    }
+  });
+
   linuxTest("keeps stamping after a refused send, and after one to a closed port", async () => {
     const [{ socket }, b] = [await open("127.0.0.1"), await open("127.0.0.1")];
     const closed = await UdpSocket.open({ address: "127.0.0.1", port: 0, onMessage: () => {} });
