@@ -53,18 +53,37 @@ const starved: Condition = async (_a, { sidecar }) => {
 };
 
 const fullSendQueue: Condition = async ({ space }, b) => {
-  await space.limitOutgoing(10_000_000);
+  const queue = ["dev", "direct", "root"];
+  await space.exec("tc", "qdisc", "add", ...queue, "tbf", "rate", "10mbit", "burst", "16kb", "latency", "400ms");
   const filling = await space.start("fill-queue", process.execPath, "-e", FILL_QUEUE, b.address);
   return async () => {
     await filling.stop();
-    await space.limitOutgoing(null);
+    await space.exec("tc", "qdisc", "del", ...queue);
   };
 };
 
-const LINKS: Record<string, Record<string, Condition>> = {
-  "no delay": { idle, overloaded, "peer runs 40 % of the time": starved, "full send queue": fullSendQueue },
-  "wire of 0.4 ms": { idle, overloaded },
-};
+/** Each link replaces the one before it. At first, the hosts are joined by a bridge. */
+const LINKS: { link: string; connect(a: Host, b: Host): Promise<void>; conditions: Record<string, Condition> }[] = [
+  { link: "bridge", connect: async () => {}, conditions: { idle } },
+  {
+    link: "veth pair",
+    async connect(a, b) {
+      await a.space.connect(b.space, "direct");
+      for (const { space } of [a, b]) await space.exec("ip", "link", "set", "direct", "up");
+      await a.space.exec("ip", "route", "add", b.address, "dev", "direct");
+      await b.space.exec("ip", "route", "add", a.address, "dev", "direct");
+    },
+    conditions: { idle, overloaded, "peer runs 40 % of the time": starved, "full send queue": fullSendQueue },
+  },
+  {
+    link: "wire of 0.4 ms",
+    async connect(a, b) {
+      await b.space.formZone([], WIRE_ROUND_TRIP_US / 2);
+      await a.space.exec("ip", "link", "delete", "direct");
+    },
+    conditions: { idle, overloaded },
+  },
+];
 
 await runBench<Flags>({ seconds: 60, busyLoops: 16 }, measure);
 
@@ -78,8 +97,8 @@ async function measure(flags: Flags, signal: AbortSignal): Promise<Report> {
   const rows: Report["rows"][number][] = [];
   try {
     await eventually(() => published(a), { timeoutMs: 120_000, everyMs: 1_000 });
-    for (const [link, conditions] of Object.entries(LINKS)) {
-      if (link !== "no delay") await b.space.formZone([], WIRE_ROUND_TRIP_US / 2);
+    for (const { link, connect, conditions } of LINKS) {
+      await connect(a, b);
       for (const [condition, begin] of Object.entries(conditions)) {
         signal.throwIfAborted();
         console.error(`${link}, ${condition}`);
