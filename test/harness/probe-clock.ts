@@ -25,6 +25,10 @@ export class ManualProbeClock implements ProbeClock, ProbeTimers {
     return () => this.pending.delete(id);
   }
 
+  afterRead(delayMs: number, run: () => void): () => void {
+    return this.after(delayMs, run);
+  }
+
   /** Advances the clock by `ms`, and runs each timer at its due time. */
   advance(ms: number): void {
     const endNs = this.nowNs + BigInt(Math.round(ms * NS_PER_MS));

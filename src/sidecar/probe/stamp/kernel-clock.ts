@@ -43,7 +43,9 @@ export class KernelClock {
     const beforeNs = this.deps.monotonicNs();
     const wallNs = this.deps.wallNs();
     const afterNs = this.deps.monotonicNs();
-    const [leastNs, mostNs, known] = [wallNs - afterNs, wallNs - beforeNs, this.#offset];
+    const leastNs = wallNs - afterNs;
+    const mostNs = wallNs - beforeNs;
+    const known = this.#offset;
     if (leastNs > known.mostNs + RESOLUTION_NS || mostNs < known.leastNs - RESOLUTION_NS) {
       this.#offset = { leastNs, mostNs };
       this.#stepNoticedNs = afterNs;

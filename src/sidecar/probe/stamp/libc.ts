@@ -3,19 +3,20 @@
  * `node:ffi`. Constants and structures are the same on x64 and arm64, with glibc and with musl.
  */
 
+/** The calls for each packet take their addresses as "u64", whose conversion costs less than that of a "pointer". */
 const SIGNATURES = {
   __errno_location: { arguments: [], return: "pointer" },
   bind: { arguments: ["i32", "pointer", "u32"], return: "i32" },
-  clock_gettime: { arguments: ["i32", "pointer"], return: "i32" },
+  clock_gettime: { arguments: ["i32", "u64"], return: "i32" },
   close: { arguments: ["i32"], return: "i32" },
   dup3: { arguments: ["i32", "i32", "i32"], return: "i32" },
   getsockname: { arguments: ["i32", "pointer", "pointer"], return: "i32" },
   if_nametoindex: { arguments: ["string"], return: "u32" },
   inet_pton: { arguments: ["i32", "string", "pointer"], return: "i32" },
-  ioctl: { arguments: ["i32", "u64", "pointer"], return: "i32" },
+  ioctl: { arguments: ["i32", "u64", "u64"], return: "i32" },
   recv: { arguments: ["i32", "pointer", "u64", "i32"], return: "i64" },
-  recvmsg: { arguments: ["i32", "pointer", "i32"], return: "i64" },
-  sendto: { arguments: ["i32", "pointer", "u64", "i32", "pointer", "u32"], return: "i64" },
+  recvmsg: { arguments: ["i32", "u64", "i32"], return: "i64" },
+  sendto: { arguments: ["i32", "pointer", "u64", "i32", "u64", "u32"], return: "i64" },
   setsockopt: { arguments: ["i32", "i32", "i32", "pointer", "u32"], return: "i32" },
   socket: { arguments: ["i32", "i32", "i32"], return: "i32" },
 } as const;

@@ -13,7 +13,7 @@
  * Otherwise T3 − T2 comes from the reply itself. If this host's kernel gives no T1 either, it is the midpoint of two
  * clock readings around the send call, which takes about 0.1 ms.
  */
-import type { DiscardedProbe, ProbeSample } from "../../../beacon/quality/statistics.js";
+import type { DiscardedProbe, ProbeSample, ReceivedProbe } from "../../../beacon/quality/statistics.js";
 import { ExchangeLog } from "../../../beacon/quality/exchange.js";
 import { type KernelTime, knownNs } from "./kernel-clock.js";
 import { ntpFromUnixNs, timestampDifferenceNs } from "./ntp-time.js";
@@ -62,15 +62,17 @@ interface Timing {
   isImpossible?: true;
 }
 
-/** A reply as a sample without a time, and with the best time that needs no follow-up. */
+/** What a reply in time says without a follow-up. `reply` is its sample without a time. */
 interface Answer {
   reply: DiscardedProbe;
-  inexact: Timing;
+  residenceNs: bigint;
+  times: ReplyTimes;
 }
 
-/** It has no sample if it is only the first of a reply and its extra packet. */
-interface AcceptedPacket extends Partial<Timing> {
+interface AcceptedPacket {
   ok: true;
+  /** Absent for the first of a reply and its extra packet. */
+  timing: Timing | undefined;
   /** The reply says that its probe, which was sent at `sentAtMs`, spent `residenceNs` in the reflector's host. */
   held?: { sentAtMs: number; residenceNs: bigint };
 }
@@ -125,7 +127,10 @@ export class PeerSession {
 
   /** Records that the packet left between the two monotonic times. */
   onSent(earliestNs: bigint, latestNs: bigint, departure: KernelTime | undefined): void {
-    if (this.inFlight !== undefined) Object.assign(this.inFlight, { earliestNs, latestNs, departure });
+    if (this.inFlight === undefined) return;
+    this.inFlight.earliestNs = earliestNs;
+    this.inFlight.latestNs = latestNs;
+    this.inFlight.departure = departure;
   }
 
   /** Ends the probe in flight. The caller must have read the socket since the timeout passed. */
@@ -149,29 +154,31 @@ export class PeerSession {
     if (probe?.timestamp !== packet.senderTimestamp || !isOurs) return { ok: false, reason: "unmatched" };
     if (packet.followUpMode === "only-follow-up") {
       probe.extraPacket = packet;
-      return { ok: true, ...this.joinExtraPacket(probe) };
+      return { ok: true, timing: this.joinExtraPacket(probe) };
     }
     const { sequence, sentAtMs, state } = probe;
     const reordered = sequence < this.highestAnsweredSequence;
     const reply = { outcome: "discarded", sequence, sentAtMs, reflectorSequence: packet.sequence, reordered } as const;
-    if (state === "answered") return { ok: true, sample: { ...reply, outcome: "duplicate" } };
+    if (state === "answered") return { ok: true, timing: { sample: { ...reply, outcome: "duplicate" } } };
     probe.state = "answered";
     this.highestAnsweredSequence = Math.max(this.highestAnsweredSequence, sequence);
-    const [leftNs, arrivedNs] = [knownNs(probe.departure), knownNs(times.arrival)];
+    const leftNs = knownNs(probe.departure);
+    const arrivedNs = knownNs(times.arrival);
     if (leftNs !== undefined && arrivedNs !== undefined && !times.isSaturated) probe.elapsedNs = arrivedNs - leftNs;
     const residenceNs = timestampDifferenceNs(packet.timestamp, packet.receiveTimestamp, packet.error);
     const held = { sentAtMs, residenceNs };
-    if (state === "lost") return { ok: true, sample: { ...reply, outcome: "late" }, held };
+    if (state === "lost") return { ok: true, timing: { sample: { ...reply, outcome: "late" } }, held };
     this.exchanges.add(sequence, probe.timestamp, packet.timestamp);
-    const inexact = times.isSaturated ? { sample: reply } : this.inexactTime(probe, reply, residenceNs, times);
+    const answer = { reply, residenceNs, times };
     const mode = times.arrival === undefined ? undefined : packet.followUpMode;
     if (mode === "extra-packet") {
-      probe.answer = { reply, inexact };
-      return { ok: true, held, ...this.joinExtraPacket(probe) };
+      probe.answer = answer;
+      return { ok: true, timing: this.joinExtraPacket(probe), held };
     }
     this.settle(probe);
-    const timed = mode === undefined ? inexact : this.exactTime(probe, { reply, inexact }, packet.followUp);
-    return { ok: true, held, ...timed };
+    const timing =
+      mode === undefined ? this.inexactTime(probe, answer) : this.exactTime(probe, answer, packet.followUp);
+    return { ok: true, timing, held };
   }
 
   private joinExtraPacket(probe: SentProbe): Timing | undefined {
@@ -181,32 +188,38 @@ export class PeerSession {
     return this.exactTime(probe, answer, extraPacket.followUp);
   }
 
-  private exactTime(probe: SentProbe, { reply, inexact }: Answer, followUp: FollowUp | undefined): Timing {
+  private exactTime(probe: SentProbe, answer: Answer, followUp: FollowUp | undefined): Timing {
+    const { reply } = answer;
     const isStamped = probe.elapsedNs !== undefined && followUp !== undefined;
     this.unstampedExchanges = isStamped ? 0 : this.unstampedExchanges + 1;
-    if (this.unstampedExchanges > MAX_UNSTAMPED_EXCHANGES) return inexact;
+    if (this.unstampedExchanges > MAX_UNSTAMPED_EXCHANGES) return this.inexactTime(probe, answer);
     const timed = followUp && this.probeOf(followUp.senderSequence);
     if (followUp === undefined || timed?.elapsedNs === undefined) return { sample: reply };
     const rttNs = timed.elapsedNs - followUp.residenceNs;
     timed.elapsedNs = undefined;
-    return rttNs > 0n ? this.withTime(reply, rttNs, { isExact: true }) : { sample: reply, isImpossible: true };
+    return rttNs > 0n ? this.withTime(reply, rttNs, true) : { sample: reply, isImpossible: true };
   }
 
-  private inexactTime(probe: SentProbe, reply: DiscardedProbe, residenceNs: bigint, times: ReplyTimes): Timing {
+  private inexactTime(probe: SentProbe, { reply, residenceNs, times }: Answer): Timing {
+    if (times.isSaturated) return { sample: reply };
     const { earliestNs, latestNs } = probe;
-    const [leftNs, arrivedNs = times.readNs] = [knownNs(probe.departure), knownNs(times.arrival)];
+    const leftNs = knownNs(probe.departure);
+    const arrivedNs = knownNs(times.arrival) ?? times.readNs;
     if (residenceNs < 0n || residenceNs > arrivedNs - earliestNs) return { sample: reply, isImpossible: true };
     const rttNs = arrivedNs - (leftNs ?? (earliestNs + latestNs) / 2n) - residenceNs;
     // A negative time also means that the send was interrupted, after the packet had left.
     const wasInterrupted = rttNs <= 0n || (leftNs === undefined && latestNs - earliestNs > MAX_SEND_NS);
-    return wasInterrupted ? { sample: reply } : this.withTime(reply, rttNs);
+    return wasInterrupted ? { sample: reply } : this.withTime(reply, rttNs, false);
   }
 
   /** A time beyond the timeout is left out. Its reply was late, or has waited for a frozen thread. */
-  private withTime(reply: DiscardedProbe, rttNs: bigint, kind?: { isExact: true }): Timing {
+  private withTime(reply: DiscardedProbe, rttNs: bigint, isExact: boolean): Timing {
     const rttUs = Number(rttNs) / 1_000;
     if (rttUs > this.settings.timeoutMs * 1_000) return { sample: reply };
-    return { sample: { ...reply, outcome: "received", rttUs, ...kind } };
+    const { sequence, sentAtMs, reflectorSequence, reordered } = reply;
+    const sample: ReceivedProbe = { outcome: "received", sequence, sentAtMs, reflectorSequence, reordered, rttUs };
+    if (isExact) sample.isExact = true;
+    return { sample };
   }
 
   private probeOf(sequence: number): SentProbe | undefined {

@@ -11,9 +11,11 @@ export interface ProbeClock {
   unixNsAt(monotonicNs: bigint): bigint;
 }
 
-/** Schedules timers that never fire early, and only after a read of the sockets. `after` returns a function that cancels the timer. */
+/** Schedules timers that never fire early. Each method returns a function that cancels the timer. */
 export interface ProbeTimers {
   after(delayMs: number, run: () => void): () => void;
+  /** Also waits until the event loop has read its sockets, even if the thread stalls. */
+  afterRead(delayMs: number, run: () => void): () => void;
 }
 
 const NS_PER_MS = 1_000_000n;
@@ -45,8 +47,10 @@ export class SystemProbeClock implements ProbeClock {
 export const systemTimers: ProbeTimers = {
   after(delayMs, run) {
     // Node counts whole milliseconds from the start of the current one, so a timer can fire up to 1 ms early.
-    return onTimeout(Math.ceil(delayMs) + 1, run);
+    const timer = setTimeout(run, Math.ceil(delayMs) + 1);
+    return () => clearTimeout(timer);
   },
+  afterRead: onTimeout,
 };
 
 function readOffsetNs(): bigint {

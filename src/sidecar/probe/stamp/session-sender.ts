@@ -65,7 +65,7 @@ const PROBE_GAP_MS = 2;
 const MAX_PROBES_PER_GROUP = 12;
 /** A round that is later than this follows a stall, or a time without targets. */
 const MAX_ROUND_DELAY_MS = 100;
-/** A timer with this delay lets the event loop read its sockets first. */
+/** An overdue probe is lost after this further time. */
 const SOCKET_READ_GRACE_MS = 1;
 
 export class SessionSender {
@@ -155,10 +155,11 @@ export class SessionSender {
       const result = session.handleReply(bytes, { readNs, arrival, isSaturated: readNs < this.pausedUntilNs });
       if (result.ok) {
         slot.warmUpsLeft = 0;
-        if (result.isImpossible) this.counters.refused["bad-residence"] += 1;
-        if (result.held) this.deps.onResidence?.(session.target, result.held.sentAtMs, result.held.residenceNs);
-        if (result.sample === undefined) return;
-        this.deps.onSample(session.target, result.sample);
+        const { held, timing } = result;
+        if (held !== undefined) this.deps.onResidence?.(session.target, held.sentAtMs, held.residenceNs);
+        if (timing === undefined) return;
+        if (timing.isImpossible) this.counters.refused["bad-residence"] += 1;
+        this.deps.onSample(session.target, timing.sample);
         // The next probe leaves without rescheduling the timer, which fires before that probe's timeout anyway. The
         // timer is also kept after the round's last reply, because Node wakes up even for a cleared timer.
         if (this.running && slot === this.lastProbedTarget) this.probeNext();
@@ -186,12 +187,16 @@ export class SessionSender {
     if (!this.running || this.targetStates.size === 0) return;
     const nowNs = this.deps.clock.monotonicNs();
     const dueNs = [this.targetsLeftInRound.length > 0 ? this.nextProbeNs : this.roundNs];
+    let isAnyOverdue = false;
     for (const { session, overdue } of this.targetStates.values()) {
       if (session.sentNs === undefined) continue;
+      isAnyOverdue ||= overdue;
       dueNs.push(overdue ? nowNs + msToNs(SOCKET_READ_GRACE_MS) : session.sentNs + msToNs(this.settings.timeoutMs));
     }
     const delayNs = dueNs.reduce((first, next) => (next < first ? next : first)) - nowNs;
-    this.cancelWake = this.deps.timers.after(Math.max(0, Number(delayNs) / 1e6), () => this.wake());
+    this.cancelWake = this.deps.timers[isAnyOverdue ? "afterRead" : "after"](Math.max(0, Number(delayNs) / 1e6), () =>
+      this.wake(),
+    );
   }
 
   /**

@@ -73,8 +73,9 @@ export function encodeSenderPacket(packet: SenderPacket, key?: HmacKey, lengthBy
   const layout = layoutOf(key);
   const maxBytes = key !== undefined && packet.ssid === 0 ? MAX_SCAN_MTU : MAX_PACKET_BYTES;
   const bytes = allocateZeroed(Math.min(maxBytes, Math.max(layout.baseBytes, lengthBytes)));
-  writeCommonFields(toDataView(bytes), layout.sender, packet);
-  if (key !== undefined) writeFollowUp(toDataView(bytes), packet);
+  const view = toDataView(bytes);
+  writeCommonFields(view, layout.sender, packet);
+  if (key !== undefined) writeFollowUp(view, packet);
   return writeHmac(bytes, key);
 }
 
@@ -193,15 +194,17 @@ function readFollowUp(view: DataView, into: FollowUpFields): void {
 }
 
 /** Writes the HMAC (RFC 8762, 4.4) into the packet if there is a key, and returns the packet. */
-function writeHmac<P extends Uint8Array>(packet: P, key?: Uint8Array): P {
-  if (key !== undefined) packet.set(computeHmac(packet, key), HMAC_OFFSET);
+function writeHmac(packet: Buffer, key?: Uint8Array): Buffer {
+  if (key !== undefined) packet.write(computeHmac(packet, key), HMAC_OFFSET, HMAC_BYTES, "latin1");
   return packet;
 }
 
 function verifyHmac(packet: Uint8Array, key: Uint8Array): boolean {
-  return timingSafeEqual(computeHmac(packet, key), packet.subarray(HMAC_OFFSET, HMAC_OFFSET + HMAC_BYTES));
+  const expected = Buffer.from(computeHmac(packet, key).slice(0, HMAC_BYTES), "latin1");
+  return timingSafeEqual(expected, packet.subarray(HMAC_OFFSET, HMAC_OFFSET + HMAC_BYTES));
 }
 
-function computeHmac(packet: Uint8Array, key: Uint8Array): Uint8Array {
-  return createHmac("sha256", key).update(packet.subarray(0, HMAC_OFFSET)).digest().subarray(0, HMAC_BYTES);
+/** Returns the bytes as a string, because a digest in a Buffer of its own costs an allocation by the system. */
+function computeHmac(packet: Uint8Array, key: Uint8Array): string {
+  return createHmac("sha256", key).update(packet.subarray(0, HMAC_OFFSET)).digest("latin1");
 }

@@ -31,19 +31,29 @@ const IPV6_V6ONLY: SocketOption = [41, 26];
 /** SOF_TIMESTAMPING_SOFTWARE, OPT_ID (number the sends), TX_SCHED (before the send queue) and OPT_TSONLY (no copy). */
 const DEPARTURE_TIMESTAMPS = 0x10 | 0x80 | 0x100 | 0x800;
 
-/** The indexes of msg_control and msg_controllen among the 64-bit words of a msghdr. */
-const MSGHDR = { words: 7, control: 4, controlBytes: 5 };
+/** The size of a msghdr, and the offsets of its msg_control and msg_controllen. */
+const MSGHDR = { bytes: 56, controlAt: 32, controlBytesAt: 40 };
 /** A message of the error queue has two control messages: scm_timestamping, then sock_extended_err with ee_data. */
 const CONTROL = { bytes: 128, timespecAt: 16, sendNumberAt: 92 };
 
+/** A socket in open mode replies to any number of addresses. */
+const MAX_CACHED_ADDRESSES = 256;
+
+/** Memory for the C library. A call with its address costs a third of one with the buffer itself. */
+interface Struct {
+  view: DataView;
+  address: bigint;
+}
+
 export class TwinSockets {
-  readonly #timespec = new DataView(new ArrayBuffer(16));
-  readonly #control = new DataView(new ArrayBuffer(CONTROL.bytes));
-  readonly #message = new BigUint64Array(new ArrayBuffer(8 * MSGHDR.words));
+  readonly #timespec: Struct;
+  readonly #control: Struct;
+  readonly #message: Struct;
+  readonly #socketAddresses = new Map<string, Struct>();
   readonly #clock = new KernelClock({
     monotonicNs: () => process.hrtime.bigint(),
     wallNs: () => {
-      this.libc.clock_gettime(CLOCK_REALTIME, this.#timespec);
+      this.libc.clock_gettime(CLOCK_REALTIME, this.#timespec.address);
       return timespecNs(this.#timespec);
     },
   });
@@ -53,7 +63,12 @@ export class TwinSockets {
   receiver = NO_SOCKET;
   #twin = NO_SOCKET;
 
-  private constructor(private readonly libc: Libc) {}
+  private constructor(private readonly libc: Libc) {
+    this.#timespec = this.#allocate(16);
+    this.#control = this.#allocate(CONTROL.bytes);
+    this.#message = this.#allocate(MSGHDR.bytes);
+    this.#message.view.setBigUint64(MSGHDR.controlAt, this.#control.address, true);
+  }
 
   /**
    * Returns undefined if this kernel cannot stamp packets in this way. Throws the system's error, as Node's `bind` does.
@@ -63,8 +78,8 @@ export class TwinSockets {
     const sockets = new TwinSockets(libc);
     let isUsable = false;
     try {
-      const name = sockets.#bind(at, ttl);
-      isUsable = sockets.#doesReceiverGetPackets(name) && sockets.#enableTimestamps();
+      const bound = sockets.#bind(at, ttl);
+      isUsable = sockets.#doesReceiverGetPackets(bound) && sockets.#enableTimestamps();
       return isUsable ? sockets : undefined;
     } finally {
       if (!isUsable) {
@@ -81,7 +96,7 @@ export class TwinSockets {
 
   /** Returns when the packet arrived that Node.js has just read, at the monotonic time `readNs`. */
   arrival(readNs: bigint): KernelTime {
-    if (this.libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec) < 0) return "unknown";
+    if (this.libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec.address) < 0) return "unknown";
     const atNs = this.#clock.toMonotonic(timespecNs(this.#timespec));
     // The kernel takes a moment to switch the timestamps on. For a packet without one, it returns the present time.
     return atNs !== "unknown" && atNs < readNs ? atNs : "unknown";
@@ -89,8 +104,7 @@ export class TwinSockets {
 
   /** Returns when the packet entered the host's send queue. That is "unknown" if it was refused, or waits for ARP. */
   send(bytes: Uint8Array, to: ProbeEndpoint): KernelTime {
-    const name = socketAddress(this.libc, to);
-    if (this.libc.sendto(this.#twin, bytes, BigInt(bytes.length), 0, name, name.length) < 0n) return "unknown";
+    if (!this.#sendTo(bytes, to)) return "unknown";
     const wallNs = this.#readDeparture();
     if (wallNs !== undefined) return this.#clock.toMonotonic(wallNs);
     // Broadcasts reach both sockets, and can fill the buffer that the error queue shares.
@@ -105,7 +119,7 @@ export class TwinSockets {
   }
 
   /** Opens and binds both sockets, and returns their address. */
-  #bind(at: ProbeEndpoint, ttl: number): Buffer {
+  #bind(at: ProbeEndpoint, ttl: number): ProbeEndpoint {
     const { libc } = this;
     const isIpv6 = at.address.includes(":");
     const check = (result: number): number => {
@@ -126,36 +140,41 @@ export class TwinSockets {
     this.#set(this.#twin, isIpv6 ? IPV6_UNICAST_HOPS : IP_TTL, ttl);
 
     // The twin binds alone, so that a port in use is an error. The socket that binds last gets all packets.
-    const name = socketAddress(libc, at);
-    check(libc.bind(this.#twin, name, name.length));
-    check(libc.getsockname(this.#twin, name, Int32Array.of(name.length)));
+    const { view: name } = this.#socketAddress(at);
+    check(libc.bind(this.#twin, name, name.byteLength));
+    check(libc.getsockname(this.#twin, name, Int32Array.of(name.byteLength)));
     for (const fd of both) this.#set(fd, SO_REUSEADDR, 1);
-    check(libc.bind(this.receiver, name, name.length));
-    return name;
+    check(libc.bind(this.receiver, name, name.byteLength));
+    return { address: at.address, port: name.getUint16(2) };
+  }
+
+  /** If this returns false, `libc.errno()` says why the kernel refused the packet. */
+  #sendTo(bytes: Uint8Array, to: ProbeEndpoint): boolean {
+    const name = this.#socketAddress(to);
+    return this.libc.sendto(this.#twin, bytes, BigInt(bytes.length), 0, name.address, name.view.byteLength) >= 0n;
   }
 
   /**
-   * Empties the error queue, and returns the first timestamp of the latest send. Each further device, as below a bridge
-   * or a tunnel, adds another. Earlier packets that have waited for ARP or in a queue can also have left some.
+   * Returns the first timestamp of the latest send. Each further device, as below a bridge or a tunnel, adds another.
+   * Those of earlier sends are skipped, and so are the late ones of packets that have waited for ARP.
    */
   #readDeparture(): bigint | undefined {
     const earliest = this.#nextSendNumber++;
-    let wallNs: bigint | undefined;
     for (;;) {
-      this.#message[MSGHDR.controlBytes] = BigInt(CONTROL.bytes);
-      if (this.libc.recvmsg(this.#twin, this.#message, MSG_ERRQUEUE) < 0n) return wallNs;
+      this.#message.view.setUint32(MSGHDR.controlBytesAt, CONTROL.bytes, true);
+      if (this.libc.recvmsg(this.#twin, this.#message.address, MSG_ERRQUEUE) < 0n) return undefined;
       // The kernel's number has 32 bits, and wraps around.
-      const number = earliest + ((this.#control.getUint32(CONTROL.sendNumberAt, true) - earliest) | 0);
-      if (number < (wallNs === undefined ? earliest : this.#nextSendNumber)) continue;
-      wallNs = timespecNs(this.#control, CONTROL.timespecAt);
-      this.#nextSendNumber = number + 1;
+      const ahead = (this.#control.view.getUint32(CONTROL.sendNumberAt, true) - earliest) | 0;
+      if (ahead < 0) continue;
+      this.#nextSendNumber += ahead;
+      return timespecNs(this.#control, CONTROL.timespecAt);
     }
   }
 
   /** Linux does not document which socket gets a packet, so this sends an empty one to the port itself. */
-  #doesReceiverGetPackets(ownName: Buffer): boolean {
+  #doesReceiverGetPackets(own: ProbeEndpoint): boolean {
     while (this.#discardPacket(this.#twin));
-    this.libc.sendto(this.#twin, null, 0n, 0, ownName, ownName.length);
+    this.#sendTo(new Uint8Array(), own);
     this.#discardPacket(this.receiver);
     // A firewall may drop the packet, so only its arrival at the twin is a failure.
     return !this.#discardPacket(this.#twin);
@@ -163,10 +182,9 @@ export class TwinSockets {
 
   #enableTimestamps(): boolean {
     const { libc } = this;
-    this.#message[MSGHDR.control] = libc.addressOf(this.#control.buffer);
     this.#clock.synchronize();
     const hasArrivals =
-      libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec) === 0 || libc.errno() === constants.errno.ENOENT;
+      libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec.address) === 0 || libc.errno() === constants.errno.ENOENT;
     return hasArrivals && this.#set(this.#twin, SO_TIMESTAMPING, DEPARTURE_TIMESTAMPS);
   }
 
@@ -177,20 +195,31 @@ export class TwinSockets {
   #set(fd: number, [level, name]: SocketOption, value: number): boolean {
     return this.libc.setsockopt(fd, level, name, Int32Array.of(value), 4) === 0;
   }
+
+  /** Returns a sockaddr_in or sockaddr_in6. The address must be numeric, and can have a zone, as in `fe80::1%eth0`. */
+  #socketAddress({ address, port }: ProbeEndpoint): Struct {
+    let name = this.#socketAddresses.get(address);
+    // An interface that is created again gets a new index, so a zone is looked up each time.
+    if (name === undefined || address.includes("%")) {
+      const [host = "", zone] = address.split("%");
+      const [family, bytes, hostAt] = host.includes(":") ? [AF_INET6, 28, 8n] : [AF_INET, 16, 4n];
+      name = this.#allocate(bytes);
+      name.view.setUint16(0, family, true);
+      this.libc.inet_pton(family, host, name.address + hostAt);
+      if (zone !== undefined) name.view.setUint32(24, this.libc.if_nametoindex(zone), true);
+      if (this.#socketAddresses.size >= MAX_CACHED_ADDRESSES) this.#socketAddresses.clear();
+      this.#socketAddresses.set(address, name);
+    }
+    name.view.setUint16(2, port);
+    return name;
+  }
+
+  #allocate(bytes: number): Struct {
+    const buffer = new ArrayBuffer(bytes);
+    return { view: new DataView(buffer), address: this.libc.addressOf(buffer) };
+  }
 }
 
-/** Returns a sockaddr_in or sockaddr_in6. The address must be numeric, and can have a zone, as in `fe80::1%eth0`. */
-function socketAddress(libc: Libc, { address, port }: ProbeEndpoint): Buffer {
-  const [host = "", zone] = address.split("%");
-  const [family, bytes, hostAt] = host.includes(":") ? [AF_INET6, 28, 8] : [AF_INET, 16, 4];
-  const name = Buffer.allocUnsafe(bytes).fill(0);
-  name.writeUInt16LE(family, 0);
-  name.writeUInt16BE(port, 2);
-  libc.inet_pton(family, host, name.subarray(hostAt));
-  if (zone !== undefined) name.writeUInt32LE(libc.if_nametoindex(zone), 24);
-  return name;
-}
-
-function timespecNs(view: DataView, at = 0): bigint {
+function timespecNs({ view }: Struct, at = 0): bigint {
   return view.getBigInt64(at, true) * 1_000_000_000n + view.getBigInt64(at + 8, true);
 }

@@ -53,11 +53,12 @@ function play(probes: number, conditions: Conditions = {}) {
     const extraPacket = answer.onSent?.(stamp("T3", sequence, leftNs));
     if (extraPacket !== undefined) sendBack(extraPacket, "extra-packet");
   };
+  const after = (ms: number, run: () => void) => clock.after(ms, () => ((wakeUps += 1), run()));
   const sender: SessionSender = new SessionSender(
     { ...DEFAULT_PROBE_SETTINGS, spacingJitter: 0, timeoutMs: 900, ...settings },
     {
       clock,
-      timers: { after: (ms, run) => clock.after(ms, () => ((wakeUps += 1), run())) },
+      timers: { after, afterRead: after },
       random: seededRandom(1),
       send: (probe) => {
         const sequence = Buffer.from(probe).readUInt32BE(0);
