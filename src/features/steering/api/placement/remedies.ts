@@ -6,7 +6,7 @@ import { skipText } from "../../../../agents/nomad/steering/selection.js";
 import type { MoveState } from "../../explain/row/row.js";
 import { NEARNESS_TEXTS } from "../../planner/jobs/nearness.js";
 
-const DETAILS = "`hypercore cluster explain JOB` says what to do.";
+const DETAILS = "`hypercore cluster explain JOB` has the details.";
 const MAKE_ROOM = "Add a client, or free CPU and memory on those that the allocation should move to.";
 const REPAIR_OTHERS = "Repair the group's unhealthy allocations. `nomad job status JOB` lists them.";
 const KEEPS_DATA = "The group's volume ties it to its client. Move the allocation yourself, with its data.";
@@ -21,6 +21,9 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
     "awaits-repair": "Repair the job whose move has failed, or change or stop it.",
     "no-leader": "Start a controller. `hypercore cluster leader` says why none leads.",
     "no-permission": "Run `hypercore install --follow-namespace NAMESPACE`, and repeat the flag for each namespace.",
+    "call-failed": `Check that the leader reaches Nomad, and that its token may move the job. ${DETAILS}`,
+    "health-unknown": `Check that the leader's tokens may read the job's services and checks. ${DETAILS}`,
+    "mark-failed": `Check that the leader can write to Consul. ${DETAILS}`,
     "ranks-frozen": "`hypercore policy list` shows why the ranks are not updated.",
     "ranks-mismatch": "Rank only the clients that the job may use. `hypercore cluster explain JOB` has the commands.",
     "no-near-client": `${NEARNESS_TEXTS["no-near-client"]} Repair one, or make it eligible.`,
