@@ -79,6 +79,13 @@ step("install: shows a tenant's job and service only to a caller with a credenti
   await hidden.end();
 });
 
+step("install: the sidecars' tasks get the kernel's timestamps, so their link is exact", async () => {
+  await eventually(async () => {
+    const { links } = JSON.parse(await lab.run("hypercore cluster links --json")) as { links: unknown[] };
+    expect(links).toMatchObject([{ present: { latency: { exact: true } } }]);
+  }, WAIT);
+});
+
 step("install: an update replaces each sidecar, and keeps the keys and the other choices", async () => {
   const [keys, { choices }] = [await lab.keysWith("exec", 2), await storedRecord()];
   await awaitDeployment();
