@@ -4,8 +4,9 @@
  *
  *   interval  | abcd          |   cdab        |     Each round shifts by up to half of spacingJitter to either side.
  *
- * Within a round, a probe leaves as soon as the previous one has its reply, so that no reply waits behind a send. If the
- * reply is slow, the next probe leaves after PROBE_GAP_MS. A round with many peers is sent in several groups.
+ * A round with many peers is sent in several groups. With the kernel's timestamps, a group's probes leave back to back,
+ * which saves a wake-up for each. Without them, no reply may wait behind a send, so a probe leaves when the previous one
+ * has its reply, or after PROBE_GAP_MS.
  * A link's probes keep one source port, because a lossy path would take longer to find with a rotating one.
  */
 import { isDeepStrictEqual } from "node:util";
@@ -177,7 +178,7 @@ export class SessionSender {
     // With many peers and a short interval, several probes leave at once, so that a round ends within half the
     // interval.
     const atOnce = Math.ceil((2 * PROBE_GAP_MS * this.targetStates.size) / this.settings.intervalMs);
-    if (this.nextProbeNs <= nowNs) for (let count = 0; count < atOnce; count += 1) this.probeNext();
+    if (this.nextProbeNs <= nowNs) for (let count = 0; count < atOnce; count += 1) if (this.probeNext()) break;
     this.schedule();
   }
 
@@ -244,8 +245,11 @@ export class SessionSender {
     this.probesInGroup = 0;
   }
 
-  /** Probes the next target that has no probe in flight. */
-  private probeNext(): void {
+  /**
+   * Probes the next target that has no probe in flight. With the kernel's timestamps it goes on to the end of the group,
+   * and returns true if that was full.
+   */
+  private probeNext(): boolean {
     const { clock } = this.deps;
     for (let id = this.targetsLeftInRound.shift(); id !== undefined; id = this.targetsLeftInRound.shift()) {
       const slot = this.targetStates.get(id);
@@ -263,8 +267,10 @@ export class SessionSender {
       const isGroupFull = this.probesInGroup === 0;
       this.lastProbedTarget = isGroupFull ? undefined : slot;
       this.nextProbeNs = beforeNs + msToNs(isGroupFull ? this.groupGapMs() : PROBE_GAP_MS);
-      return;
+      if (departure === undefined) return false;
+      if (isGroupFull) return true;
     }
+    return false;
   }
 
   /** Returns the time between two groups of probes, which spreads a round's groups over half of the interval. */

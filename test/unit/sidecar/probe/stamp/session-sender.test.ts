@@ -21,7 +21,7 @@ interface Sent {
 }
 
 /** Creates a sender whose packets are collected in `sent`. The test feeds it replies from a real reflector. */
-function bench(targets: ProbeTarget[], settings: Partial<typeof DEFAULT_PROBE_SETTINGS> = {}) {
+function bench(targets: ProbeTarget[], settings: Partial<typeof DEFAULT_PROBE_SETTINGS> = {}, hasTimestamps = false) {
   const clock = new ManualProbeClock();
   const sent: Sent[] = [];
   const samples: (ProbeSample & { id: string })[] = [];
@@ -36,7 +36,7 @@ function bench(targets: ProbeTarget[], settings: Partial<typeof DEFAULT_PROBE_SE
       send: (bytes, to) => {
         clock.block(sending.ms);
         sent.push({ bytes, to, atMs: Number(clock.monotonicNs()) / 1e6 });
-        return undefined;
+        return hasTimestamps ? clock.monotonicNs() : undefined;
       },
       onSample: ({ id }, sample) => samples.push({ id, ...sample }),
     },
@@ -337,6 +337,17 @@ describe("SessionSender", () => {
       expect(Math.min(...sent.slice(12).map(({ atMs }, at) => atMs - sent[at]!.atMs))).toBeGreaterThanOrEqual(100);
     },
   );
+
+  test.each([
+    [8, [8]],
+    [30, [12, 12, 6]],
+    [300, Array(25).fill(12)],
+  ])("with the kernel's timestamps, sends the probes to %i peers back to back in groups", (count, groups) => {
+    const many = Array.from({ length: count }, (_, at) => ({ ...peer, id: String(at), port: 1 + at }));
+    const { clock, sent } = bench(many, {}, true);
+    clock.advance(800);
+    expect([...Map.groupBy(sent, ({ atMs }) => atMs).values()].map(({ length }) => length)).toEqual(groups);
+  });
 
   test("moves its rounds to a random time after a stall, and still probes if it stalls again", () => {
     const { clock, sent } = bench(four, { timeoutMs: 100 });
