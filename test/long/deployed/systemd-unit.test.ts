@@ -14,7 +14,7 @@ import { eventually, testRunFolder } from "../../harness/cluster.js";
 import { addNode, makeDebianTree, whyNoDebianTree } from "../../harness/debian-tree.js";
 import { beaconIn, type Instance } from "../../harness/observe.js";
 import { SystemdHost, whyNoSystemdHost } from "../../harness/systemd-host.js";
-import { Lab } from "../../harness/lab.js";
+import { type Host, Lab } from "../../harness/lab.js";
 
 const run = promisify(execFile);
 const UNIT = "hypercore-ibrl";
@@ -54,13 +54,12 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
       "--no-fund",
       ...readdirSync(packed).map((file) => join(packed, file)),
     ]);
-    lab = await Lab.start(0, { spare: 1, folder });
+    lab = await Lab.start(0, { spare: 2, folder });
     cluster = await lab.startCluster({
-      nodes: 1,
       sidecars: false,
       // The unit expects the Consul agent at 127.0.0.1.
-      consulConfig: () => ({
-        addresses: { http: `${lab.space(0).address} 127.0.0.1` },
+      consulConfig: (index) => ({
+        addresses: { http: `${lab.space(index).address} 127.0.0.1` },
         acl: { enabled: true, default_policy: "deny", tokens: { initial_management: TOKEN, agent: TOKEN } },
       }),
     });
@@ -232,4 +231,19 @@ describeIfPossible(`hypercore-ibrl.service${skipReason === null ? "" : ` (not ru
     ]);
     expect(existsSync(join(root, "var/lib/hypercore-ibrl/identity.pem"))).toBe(true);
   }, 60_000);
+
+  test("gets the kernel's timestamps inside its sandbox, so its link to another host is exact", async () => {
+    const peer = lab.hosts[1] as Host;
+    peer.env["CONSUL_HTTP_TOKEN"] = TOKEN;
+    await peer.sidecar.start();
+    await host.exec("systemctl", "start", UNIT);
+    await eventually(
+      async () => {
+        const { links } = await peer.json<{ links: unknown[] }>("cluster", "links");
+        expect(links).toMatchObject([{ state: "agreed", present: { latency: { exact: true } } }]);
+      },
+      { timeoutMs: 200_000, everyMs: 2_000 },
+    );
+    expect(await log()).not.toContain("ExperimentalWarning");
+  }, 240_000);
 });
