@@ -48,8 +48,7 @@ function workloadLines(
   const workloads = listedWorkloads(nodes, failing);
   if (workloads.length === 0) return [];
   const byReason = new Map<string, Set<string>>();
-  for (const { reason, id, name = id } of failing)
-    if (reason !== "") byReason.set(reason, (byReason.get(reason) ?? new Set()).add(name));
+  for (const { reason, id, name = id } of failing) if (reason !== "") byReason.getOrInsert(reason, new Set()).add(name);
   return [
     "",
     ...workloadTable(workloads, options, nowMs),

@@ -209,7 +209,7 @@ export class RankedJobReader {
       this.#properties.set(id, (await this.#client(id))?.properties);
     });
     const [policy = NO_POLICY] = policiesOf(group);
-    const clients = await cached(this.#clientsByPolicy, policy, async () =>
+    const clients = await this.#clientsByPolicy.getOrInsertComputed(policy, async () =>
       clientsByPolicy(await this.#listClients(), policy, policy === NO_POLICY ? [] : await this.#ranks(policy)),
     );
     const propertiesOf = (id: string) => this.#properties.get(id);
@@ -236,12 +236,11 @@ export class RankedJobReader {
   }
 
   #client(id: string): Promise<NomadClient | undefined> {
-    return cached(this.clientsById, id, () => undefinedOnError("not-found", this.deps.steering.client(id)));
+    return this.clientsById.getOrInsertComputed(id, () => undefinedOnError("not-found", this.deps.steering.client(id)));
   }
 
   #ranks(policy: string): Promise<ClientRank[]> {
-    return cached(
-      this.#ranksByPolicy,
+    return this.#ranksByPolicy.getOrInsertComputed(
       policy,
       () => this.deps.ranks?.(policy) ?? readClientRanks(this.deps.steering, policy),
     );
@@ -259,7 +258,7 @@ export class RankedJobReader {
   /** Returns undefined if Nomad refuses the filter, as it does for an invalid regular expression. */
   async #excludedBy(filter: string | undefined): Promise<readonly string[] | undefined> {
     if (filter === undefined) return undefined;
-    return cached(this.#excludedByFilter, filter, () =>
+    return this.#excludedByFilter.getOrInsertComputed(filter, () =>
       this.deps.userJobs.clientsOutside(filter).catch((error: unknown) => {
         if (isRefusal(error)) return undefined;
         throw error;
@@ -291,12 +290,6 @@ function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObst
       obstacleCode: obstacle?.code,
     }),
   };
-}
-
-function cached<T>(cache: Map<string, T>, key: string, create: () => T): T {
-  const value = cache.get(key) ?? create();
-  cache.set(key, value);
-  return value;
 }
 
 /**

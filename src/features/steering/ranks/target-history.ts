@@ -38,9 +38,7 @@ export class TargetHistory {
   constructor(private readonly deps: TargetHistoryDeps) {}
 
   of(policy: string): TargetMoves {
-    const history = this.#byPolicy.get(policy) ?? new TargetMoves();
-    this.#byPolicy.set(policy, history);
-    return history;
+    return this.#byPolicy.getOrInsertComputed(policy, () => new TargetMoves());
   }
 
   /** Forgets all other policies. */

@@ -136,8 +136,8 @@ function pairsOf(links: readonly TimedLink[], field: "rttUs" | "minUs" | "jitter
   const pairs = new Map<string, Map<string, number>>();
   for (const { a, b, [field]: us } of links) {
     if (us === undefined) continue;
-    pairs.set(a, (pairs.get(a) ?? new Map<string, number>()).set(b, us));
-    pairs.set(b, (pairs.get(b) ?? new Map<string, number>()).set(a, us));
+    pairs.getOrInsertComputed(a, () => new Map()).set(b, us);
+    pairs.getOrInsertComputed(b, () => new Map()).set(a, us);
   }
   return pairs;
 }

@@ -97,7 +97,7 @@ export class SignedLinks {
   ) {
     const { observations, faults, links } = deps.saved;
     const byPeer = new Map<string, LinkFault[]>();
-    for (const { peer, fault } of faults) byPeer.set(peer, [...(byPeer.get(peer) ?? []), fault]);
+    for (const { peer, fault } of faults) byPeer.getOrInsert(peer, []).push(fault);
     this.#faults = new FaultLog(byPeer, links);
     this.#hostDelay = new HostDelay(deps.intervalMs);
     this.#startedMonoMs = deps.clock.monoMs();

@@ -32,12 +32,7 @@ export class UptimeLog {
 
   /** Returns the node's history, and begins one if there is none. */
   of(node: string): NodeHistory {
-    let history = this.byNode.get(node);
-    if (history === undefined) {
-      history = { isSampled: false, isDown: false, listedAtMs: 0, days: [] };
-      this.byNode.set(node, history);
-    }
-    return history;
+    return this.byNode.getOrInsert(node, { isSampled: false, isDown: false, listedAtMs: 0, days: [] });
   }
 
   /** Forgets the nodes that have been gone for the whole window, and the oldest of too many departed ones. */

@@ -40,9 +40,7 @@ export class ReachHistory {
     for (const { id, sample } of samples) {
       // A duplicate proves nothing, because anyone on the path can replay a reply.
       if (sample.outcome === "duplicate") continue;
-      let history = this.#byTarget.get(id);
-      if (history === undefined)
-        this.#byTarget.set(id, (history = { probes: [], unanswered: 0, unansweredSinceMs: 0 }));
+      const history = this.#byTarget.getOrInsert(id, { probes: [], unanswered: 0, unansweredSinceMs: 0 });
       if (history.unanswered === 0) history.unansweredSinceMs = sample.sentAtMs;
       history.unanswered = sample.outcome === "lost" ? history.unanswered + 1 : 0;
       if (sample.outcome !== "lost") history.answeredAtMs = sample.sentAtMs;
