@@ -5,7 +5,7 @@ import { parseLeaderReport, parseSelection } from "../../placement/leader/leader
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
-import { isRebalancing } from "../planner/goals.js";
+import { FAULTY, isRebalancing } from "../planner/goals.js";
 import { pauseAfter } from "../planner/stay-rules.js";
 import { type Following, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
@@ -19,10 +19,11 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   const stored = documents.find(({ name }) => isLedgerKey(name));
   const statusOf = (policy: string) => lock && parseRankStatus(lock.value, policy);
   const ledger = stored && lock ? parseLedger(stored.name, stored.value) : undefined;
-  // A leader without ranks keeps only its reasons for rebalancing up to date.
+  // A leader without ranks keeps only its reasons for rebalancing and for faulty nodes up to date.
   const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
-  const stays = ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal)) ?? [];
+  const stays =
+    ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal) || goal === FAULTY.name) ?? [];
   const inputs = {
     stays: pauseStatusIn(documents, nowMs) === undefined ? stays.map((stay) => withoutPause(stay, nowMs)) : stays,
     moves: ledger?.moves ?? [],

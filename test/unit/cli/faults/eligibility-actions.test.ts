@@ -44,7 +44,7 @@ describe("EligibilityActions", () => {
       );
       return list.lines(model.time.nowMs());
     };
-    const job = model.addJobOnNodes("shop", [1, 3, 3]);
+    const job = model.addJobOnNodes("shop", [1, 3, 3], { hasRoom: false });
     model.startLeader();
     model.setNode(3, "bad");
     await model.passSeconds(30);
@@ -55,7 +55,9 @@ describe("EligibilityActions", () => {
     expect(await lines("held")).toEqual([
       leads,
       held,
-      expect.stringMatching(/^Allocations stay on node-3: Allocation shop-1 of job shop, group web\. .*fewer than 2/),
+      expect.stringMatching(
+        /^Allocations stay on node-3: Allocation shop-1 of job shop, group web\. .*memory exhausted/,
+      ),
       expect.stringMatching(/^Allocations stay on node-3: Allocation shop-2 /),
       expect.stringMatching(/^node-4 has a network fault, but stays eligible: At most 1 /),
     ]);
@@ -69,7 +71,7 @@ describe("EligibilityActions", () => {
 
     model.setNode(4, "good");
     job.hasMeta = false;
-    await model.passSeconds(20);
+    await model.passSeconds(45);
     expect(await lines("held")).toEqual([leads, held]);
     expect([list.since(Infinity)?.length, list.since(0)?.length]).toEqual([1, 4]);
   });

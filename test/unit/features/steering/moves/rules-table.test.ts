@@ -1,4 +1,8 @@
 /** Tries every way to ask for a move against every rule of docs/explain/moves.md, with the real leader in virtual time. */
+import { leaderLockKey } from "../../../../../src/features/placement/leader/leader-lock.js";
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { leaderStateOf } from "../../../../../src/features/steering/explain/leader-state.js";
+import { encodeLedger } from "../../../../../src/features/steering/ledger.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
 
@@ -207,6 +211,17 @@ describe.each(WAYS.filter((way) => isFault(way) && way.key !== "ibrl_follow_rank
     model.startLeader("dry-run");
     expect(await stopsAfter(400)).toEqual([]);
     expect((await model.ledger()).following?.dryRuns).toMatchObject([{ what: "moved", jobId: "api", goal: "faulty" }]);
+  });
+
+  test("has its obstacle among the reasons that `cluster explain` reads", async () => {
+    const { model, stopsAfter } = start(way, { arrange: (_, job) => (job.hasRoom = false) });
+    await stopsAfter(way.waitS + 40);
+    const documents = [
+      { name: leaderLockKey("dc1"), value: Buffer.from('{"node":"node-1"}') },
+      { name: ledgerKey("dc1"), value: Buffer.from(encodeLedger(await model.ledger())) },
+    ];
+    const { stays } = leaderStateOf(documents, [], model.time.nowMs()).inputs;
+    expect(stays[0]).toMatchObject({ allocationId: "api-0", code: "no-room-on-better-nodes" });
   });
 
   test("does not wait for a calm cluster", async () => {
