@@ -80,15 +80,17 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
     return sent === 0
       ? "no measurement known"
-      : `${received} of ${sent} probes answered in 5 minutes${p50Us === undefined ? "" : `, ${formatMs(p50Us / 1_000)}`}`;
+      : `${received} of ${sent} probes answered in its last 5 minutes${p50Us === undefined ? "" : `, ${formatMs(p50Us / 1_000)}`}`;
   };
   const text = (measure: "latency" | "jitter" | "bandwidth", back: boolean): string =>
     link?.lossRatio === 1 && (measure === "latency" || measure === "jitter")
       ? "no answer"
       : valueText(linkValue(link, measure, back), measure);
   const oneWayLoss = (back: boolean): string => {
-    const isKnown = link !== undefined && (isOneWay(link, "loss") || issue?.oneWayLossRatio !== undefined);
-    return isKnown ? percentText((back ? link.bToALossRatio : link.aToBLossRatio) ?? 0) : "not known yet";
+    const ratio = back ? link?.bToALossRatio : link?.aToBLossRatio;
+    if (link === undefined || ratio === undefined) return "not known yet";
+    const isCertain = isOneWay(link, "loss") || issue?.oneWayLossRatio !== undefined;
+    return `${percentText(ratio)}${isCertain ? "" : ", from only a few lost probes"}`;
   };
   return (
     <>
@@ -121,13 +123,17 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
                 ? "An end lacks kernel timestamps, so the times include the wait for a CPU."
                 : undefined,
             ],
-            ["Loss, round trip", valueText(link.lossRatio, "loss")],
+            [
+              "Loss, round trip",
+              `${valueText(link.lossRatio, "loss")}${link.lossRatio ? " since the rate last changed" : ""}`,
+            ],
             [`Loss → ${to}`, oneWayLoss(isBack)],
             [`Loss → ${from}`, oneWayLoss(!isBack)],
             [`Bandwidth → ${to}`, text("bandwidth", isBack)],
             [`Bandwidth → ${from}`, text("bandwidth", !isBack)],
             [`Measured by ${from}`, end(0)],
             [`Measured by ${to}`, end(1)],
+            ["Age", link.ageMs === undefined ? undefined : formatDuration(link.ageMs)],
             ["Trust", `${LINK_STATE_TEXTS[link.state]}${link.reason === undefined ? "" : `: ${link.reason}`}`],
           ]}
         />

@@ -78,10 +78,13 @@ export function incidentText(fault: Fault & Partial<Incident>): string {
   return `${pastClause(fault)} ${occurrences > 1 ? `${occurrences} times in` : "for"} ${time}${usual}.`;
 }
 
-/** Works like incidentText(), and adds a sentence such as `At worst: 12 % loss.` if the fault has figures. */
+/**
+ * Works like incidentText(), and adds a sentence such as `Measured: 12 % loss.` if the fault has figures. They are no maximum,
+ * because a view can have shown a higher estimate for a while.
+ */
 export function textWithWorst(incident: Incident): string {
   const worst = worstText(incident);
-  return `${incidentText(incident)}${worst === "" ? "" : ` At worst: ${worst}.`}`;
+  return `${incidentText(incident)}${worst === "" ? "" : ` Measured: ${worst}.`}`;
 }
 
 export function worstText({ finding: { worst } }: Incident): string {

@@ -18,6 +18,7 @@ export interface FaultPeriod extends TimeRange {
   level: LinkIssue["level"] | "silenced";
   /** False if the link only lies within the fault's scope, and might not have existed at that time. */
   isCertain: boolean;
+  kind: LinkIssue["kind"];
 }
 
 /** The time of a state, and of its first measurements. */
@@ -50,8 +51,36 @@ export function overlaps(fault: TimeRange, column: TimeRange): boolean {
   return fault.sinceMs <= column.untilMs && fault.untilMs >= column.sinceMs;
 }
 
-export function roundTripLossOf(moment: LinkStepStats | null): number {
+function roundTripLossOf(moment: LinkStepStats | null): number {
   return moment ? 1 - (1 - moment.toLossRatio) * (1 - moment.fromLossRatio) : 0;
+}
+
+/** These faults cost regular probes. Lost large probes, new flows and handshakes are faults of their own. */
+const LOSSY_KINDS: readonly LinkIssue["kind"][] = ["no-answer", "probe-port", "loss", "some-paths", "flapping"];
+
+export function isLossFault({ kind }: FaultPeriod): boolean {
+  return LOSSY_KINDS.includes(kind);
+}
+
+/**
+ * Returns each column's round-trip loss. A step's average also covers the time before and after a fault, and the next
+ * step's five minutes can still reach into it. These steps therefore show loss only while the fault lasts.
+ */
+export function lossesOf(
+  columns: readonly TimeRange[],
+  history: LinkHistory,
+  faults: readonly FaultPeriod[],
+  times: ChartTimes,
+): number[] {
+  const lossy = faults.filter(isLossFault);
+  const stepOf = (ms: number): number => historyStepIndex(ms, times.atMs);
+  const edges = new Set(
+    lossy.flatMap(({ sinceMs, untilMs }) => [sinceMs, untilMs, untilMs + HISTORY_STEP_MS].map(stepOf)),
+  );
+  return columns.map((column) => {
+    const isBeside = edges.has(stepOf(column.sinceMs)) && !lossy.some((fault) => overlaps(fault, column));
+    return isBeside ? 0 : roundTripLossOf(momentOf(history, column, times));
+  });
 }
 
 export function usualUsOf(history: LinkHistory): number | undefined {

@@ -42,11 +42,12 @@ import {
   type FaultPeriod,
   HISTORY_STEP_MS,
   historyStepIndex,
+  isLossFault,
   levelsOf,
+  lossesOf,
   type LinkHistory,
   momentOf,
   overlaps,
-  roundTripLossOf,
   STEPS_PER_DAY,
   type TimeRange,
   usualUsOf,
@@ -370,8 +371,15 @@ function linkFaultPeriods(from: string, to: string): FaultPeriod[] {
   return [
     ...(verdict?.ended ?? [])
       .filter((past) => faultAffectsLink(past, from, to) && !isInterruption(past))
-      .map((past) => ({ ...past, level: past.finding.level, isCertain: isOnLink(past.finding.worst, from, to) })),
-    ...(sinceMs === undefined ? [] : [{ level, sinceMs, untilMs: atMs, isCertain: true }]),
+      .map((past) => ({
+        ...past,
+        level: past.finding.level,
+        kind: past.finding.kind,
+        isCertain: isOnLink(past.finding.worst, from, to),
+      })),
+    ...(present === undefined || sinceMs === undefined
+      ? []
+      : [{ level, kind: present.kind, sinceMs, untilMs: atMs, isCertain: true }]),
   ];
 }
 
@@ -386,22 +394,17 @@ export function startOf({ kind, from, to, sinceMs }: LinkIssue): number | undefi
 
 /**
  * Returns the round-trip loss of each column, which is an average over five minutes. A fault that lasts has its present
- * loss in the newest step, because an average would make it look smaller. The loss of a step in which a fault began or
- * ended is drawn only during that fault.
+ * loss in the newest step, because an average would make it look smaller.
  */
 function lossByColumn({ from, to, moments, zoom }: LinkChartData, atMs: number): number[] {
   const issue = issueBetween(from, to) ?? silencedIssueBetween(from, to);
-  const faults = linkFaultPeriods(from, to);
-  const edges = new Set(
-    faults.flatMap((fault) => [fault.sinceMs, fault.untilMs].map((ms) => historyStepIndex(ms, atMs))),
-  );
-  return columnsOf(zoom, atMs).map((column) => {
-    const step = historyStepIndex(column.sinceMs, atMs);
-    if (edges.has(step) && !faults.some((fault) => overlaps(fault, column))) return 0;
-    return step === STEPS_PER_DAY - 1 && issue?.kind === "loss"
-      ? issue.lossRatio
-      : roundTripLossOf(momentOf(moments, column, chartTimes()));
-  });
+  const columns = columnsOf(zoom, atMs);
+  const losses = lossesOf(columns, moments, linkFaultPeriods(from, to), chartTimes());
+  if (issue?.kind !== "loss") return losses;
+  const present = { sinceMs: startOf(issue) ?? atMs, untilMs: atMs };
+  const isPresent = (column: TimeRange) =>
+    historyStepIndex(column.sinceMs, atMs) === STEPS_PER_DAY - 1 && overlaps(present, column);
+  return columns.map((column, i) => (isPresent(column) ? issue.lossRatio : (losses[i] ?? 0)));
 }
 
 /** Charts how many links were faulty at each time, according to the fault records that the links' hosts signed. */
@@ -456,7 +459,8 @@ export function LinkChart({ scale, ...chart }: LinkChartData & { scale: ChartSca
   const high = (value: number, top = scale.us ?? 1): number => (CHART_HEIGHT - 1) * Math.min(1, value / top);
   const columns = columnsOf(zoom, atMs);
   const moments = columns.map((column) => momentOf(ofDay, column, chartTimes()));
-  const levels = levelsOf(columns, ofDay, linkFaultPeriods(from, to), chartTimes());
+  const faults = linkFaultPeriods(from, to).filter((fault) => !showsLoss || isLossFault(fault));
+  const levels = levelsOf(columns, ofDay, faults, chartTimes());
   const losses = lossByColumn(chart, atMs);
   const heights = moments.map((moment, i) => {
     const isFaulty = levels[i] !== undefined;

@@ -163,7 +163,7 @@ function worstText({ worst, id, untilMs }: ListedFault): string {
   const incident = incidents.value.find((one) => one.id === id);
   const present = cluster.value && presentIfWorse(incident, cluster.value.verdict);
   if (present !== undefined) return `Now: ${linkIssueText(present)}`;
-  return worst && `${id === null && untilMs === null ? "Now" : "At worst"}: ${worst}`;
+  return worst && `${id === null && untilMs === null ? "Now" : "Measured"}: ${worst}`;
 }
 
 /** The end has its date only if that differs from the date of the beginning. */

@@ -321,7 +321,7 @@ describe("incidentDocument", () => {
   test("is readable, and is refused after an edit, under another key, or with an unknown kind", () => {
     const incident = { ...some, ...fault(["node-3"], 0), untilMs: at(540) };
     const [key, text] = [incidentKey("dc1", incident), documentOf(incident)];
-    expect(JSON.parse(text).incident.text).toMatch(/^node-3 lost packets for 9 min\. At worst: 10 % /);
+    expect(JSON.parse(text).incident.text).toMatch(/^node-3 lost packets for 9 min\. Measured: 10 % /);
     expect(verifyIncident(key, Buffer.from(text))).toBeDefined();
     expect(verifyIncident(key, Buffer.from(text.replace("9 min", "1 min")))).toBeUndefined();
     expect(verifyIncident(key.replace("3f9a", "0000"), Buffer.from(text))).toBeUndefined();

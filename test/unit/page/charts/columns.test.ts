@@ -3,6 +3,7 @@ import {
   type FaultPeriod,
   HISTORY_STEP_MS,
   levelsOf,
+  lossesOf,
   momentOf,
   STEPS_PER_DAY,
 } from "../../../../src/page/charts/columns.js";
@@ -22,7 +23,7 @@ const historyOf = (steps: string) =>
   Array.from(steps.padStart(STEPS_PER_DAY, "-"), (letter) => STEPS[letter as keyof typeof STEPS]);
 
 function fault(since: number, until: number, isCertain = true): FaultPeriod {
-  return { level: "bad", sinceMs: at(since), untilMs: at(until), isCertain };
+  return { level: "bad", kind: "loss", sinceMs: at(since), untilMs: at(until), isCertain };
 }
 
 /** Returns the minutes at which the chart of the last 40 minutes turns bad, and good again. */
@@ -53,5 +54,28 @@ describe("momentOf", () => {
     const valueAt = (minute: number) =>
       momentOf(historyOf("g"), { sinceMs: at(minute), untilMs: at(minute + 0.5) }, times);
     expect([valueAt(36), valueAt(38)]).toEqual([null, STEPS.g]);
+  });
+});
+
+describe("lossesOf", () => {
+  function lossEdgesOf(steps: string, faults: FaultPeriod[]): number[] {
+    const columns = columnsOf({ sinceMs: at(0), untilMs: atMs }, atMs);
+    const losses = lossesOf(columns, historyOf(steps), faults, { atMs });
+    return columns.flatMap(({ sinceMs }, i) =>
+      losses[i] === (losses[i - 1] ?? 0) ? [] : Math.round((sinceMs - at(0)) / 60_000),
+    );
+  }
+
+  test.each<[string, string, FaultPeriod[], number[]]>([
+    ["although the next step still has it", "ggllgggg", [fault(11, 13)], [11, 13]],
+    [
+      "although large packets fail next",
+      "ggllgggg",
+      [fault(11, 12), { ...fault(14, 19), kind: "large-packets" }],
+      [11, 12],
+    ],
+    ["and keeps a later loss that is no fault", "gglgglgg", [fault(11, 13)], [11, 13, 25, 30]],
+  ])("ends the loss with its fault, %s", (_, steps, faults, edges) => {
+    expect(lossEdgesOf(steps, faults)).toEqual(edges);
   });
 });

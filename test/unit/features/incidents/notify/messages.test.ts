@@ -40,7 +40,7 @@ describe("incidentMessage", () => {
       sender: "node-1",
       finding: { kind: "loss", nodes: ["node-3"], untilMs: null, figures: { lossPercent: 9.5 } },
       text:
-        "FIRING in dc1: node-3 loses packets. At worst: 9.5 % loss.\n" +
+        "FIRING in dc1: node-3 loses packets. Measured: 9.5 % loss.\n" +
         "Check node-3 first.\n" +
         "It began at 03:04:05 UTC (2 times, the last 20 s ago). Details: hypercore cluster faults --id 3f9a1c07",
     });
