@@ -155,7 +155,16 @@ describe("the measured location of a host", () => {
     cluster.sent = 100;
     expect(await cluster.passSeconds(590)).toBe(A_IS_BEST);
     expect(await cluster.passSeconds(110)).toBe(B_IS_BEST);
-    expect(cluster.keeper.targetOf("near-pg")).toEqual({ ...target, targets: expect.any(Array) });
+    expect(cluster.keeper.targetOf("near-pg")).toEqual({
+      ...target,
+      targets: expect.any(Array),
+      sides: new Map([
+        ["node-1", "far"],
+        ["node-2", "far"],
+        ["node-3", "near"],
+        ["node-4", "near"],
+      ]),
+    });
   });
 
   test("starts afresh with a new node ID", async () => {
