@@ -366,7 +366,7 @@ test(
     await writeFile(file, MOVABLE_JOB);
     await nomad(management, "job", "run", "-detach", file);
     const name = { namespace: "default", jobId: "mover" };
-    expect(await calls.movableJobs({ withLeaving: true })).toContainEqual(expect.objectContaining(name));
+    expect(await calls.movableJobs({ withLeaving: true })).toEqual([expect.objectContaining(name)]);
     const { id, clientId } = await waitFor(
       "a healthy allocation",
       async () => (await calls.allocations(name)).find(({ isLive, wasHealthy }) => isLive && wasHealthy),
