@@ -57,7 +57,10 @@ export function warningsByCause(
   for (const { name, state } of nodes) {
     const { starvedSinceMs, hostDelay } = state?.record ?? {};
     if (busy.has(name) && starvedSinceMs !== undefined && hostDelay !== undefined)
-      starved.set(name, `is short of CPU${since(starvedSinceMs)}: packets wait up to ${timeText(hostDelay.p95Us)}`);
+      starved.set(
+        name,
+        `is short of CPU${since(starvedSinceMs)}: one packet in 20 waits ${timeText(hostDelay.p95Us)} or more`,
+      );
   }
   return { faulty, starved };
 }

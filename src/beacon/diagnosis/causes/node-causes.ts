@@ -48,7 +48,7 @@ export function starvedWords(node: string, p95Us: number): CauseWords {
   return {
     text: `${node} is short of CPU.`,
     past: `${node} was short of CPU`,
-    proof: `Packets wait up to ${timeText(p95Us)} for its sidecar, which is not a network problem.`,
+    proof: `One packet in 20 waits ${timeText(p95Us)} or more for its sidecar, which is not a network problem.`,
     cure: `Check the CPU load and CPU quota of ${node}, and whether it is swapping.`,
   };
 }

@@ -53,14 +53,16 @@ describe("the host's delay", () => {
       expect(network.verdict().findings).toMatchObject([{ kind: "too-busy", level: "degraded", nodes: ["host-3"] }]);
       expect(lineOf(network)).toMatchObject({
         suspect: "host-3 is short of CPU.",
-        proof: expect.stringMatching(/Packets wait up to \d\d ms for its sidecar.+ All 6 links are good/) as string,
+        proof: expect.stringMatching(
+          /One packet in 20 waits \d\d ms or more for its sidecar.+ All 6 links are good/,
+        ) as string,
         advice: expect.stringContaining("CPU quota of host-3") as string,
       });
       expect([...warningsOf(network).keys()]).toEqual(["host-3"]);
       expect(network.hosts.map(({ check }) => check?.state)).toEqual(["good", "good", "degraded", "good"]);
       expect(networkCheck(host.check, beacon())).toMatchObject({
         status: "passing",
-        output: expect.stringMatching(/^host-3 is short of CPU\. Packets wait up to \d\d ms/) as string,
+        output: expect.stringMatching(/^host-3 is short of CPU\. One packet in 20 waits \d\d ms or more/) as string,
       });
       expect(signedFaults(network)).toEqual([]);
 
