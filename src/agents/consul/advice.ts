@@ -2,6 +2,7 @@
  * Turns a failed connection to the Consul agent into advice for the operator: the cause, and the environment variable
  * to set. The log, /readyz and the CLI's output all use these sentences.
  */
+import { shortageAdvice } from "../../beacon/diagnosis/causes/shortages.js";
 import type { ConsulError } from "./api.js";
 
 export interface ConnectionAdvice {
@@ -64,7 +65,7 @@ export function connectionAdvice({ code, message, fields, cause }: ConsulError):
   const reported = `${errno} ${(cause as Error | undefined)?.message ?? ""}`;
   const [, tlsAdvice] = ADVICE_BY_TLS_ERROR.find(([pattern]) => pattern.test(reported)) ?? [];
   return {
-    text: tlsAdvice?.(address) ?? proxyAdvice ?? addressAdvice(errno, address),
+    text: tlsAdvice?.(address) ?? shortageAdvice(reported) ?? proxyAdvice ?? addressAdvice(errno, address),
     isMisconfigured: tlsAdvice !== undefined,
   };
 }

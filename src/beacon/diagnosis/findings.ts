@@ -15,6 +15,7 @@ import { type ClockHint, isCausedByClock } from "./causes/clocks.js";
 import { type GroupHint, groupHintOf } from "./causes/closed-group.js";
 import { withCounters } from "./causes/counters.js";
 import type { NodeCauseHint } from "./causes/node-causes.js";
+import type { ShortageHint } from "./causes/shortages.js";
 import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
 import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evidence/network.js";
@@ -60,6 +61,7 @@ export type CauseHint =
   | ClockHint
   | GroupHint
   | NodeCauseHint
+  | ShortageHint
   /** The node runs this service and has no sidecar, so the finding rests on handshakes with its Consul agent. */
   | { type: "target-host"; service: string }
   /** The node probes nobody either, which no firewall explains. */

@@ -4,6 +4,7 @@
  */
 import { bytesText, percentText, timeText } from "../../base/text/figure-text.js";
 import type { CounterReport, FaultCode, LinkFault } from "../records/record.js";
+import { isTableCounter } from "./causes/sources.js";
 
 /** A kind is worse than the later ones of the same level, because it can cause them. */
 export const FINDING_KINDS = [
@@ -75,9 +76,6 @@ interface Kind {
 
 /** A link without replies cannot show any other fault, so what else is signed for it is out of date. */
 const DEAD_LINK = ["no-answer", "probe-port"] as const;
-
-/** These counters of causes/sources.ts rise if the connection table is full. */
-const isTableCounter = (name: string): boolean => name === "conntrack" || name === "conntrack-full";
 
 const words = (one: string, several: string, past: string, short = one) => ({ one, several, past, short });
 const delayText = ({ rttUs = 0, usualUs = 0 }: FaultFigures): string =>

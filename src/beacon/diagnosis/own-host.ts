@@ -19,7 +19,7 @@ import {
   type SilenceFilter,
   silenceLookup,
 } from "./silences/matching.js";
-import { starvedFinding } from "./summary/node-findings.js";
+import { shortageFinding, starvedFinding } from "./summary/node-findings.js";
 
 export interface HostDiagnosis {
   /** The state is absent while none of the node's links has enough probes. */
@@ -59,7 +59,7 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const links = linksDespiteClocks(all, wrongClocksOf(nodes));
   const faults = faultsByLink({ links, nodes, nowMs });
   const ofLinks = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
-  const found = ofLinks.concat(starvedFinding(own) ?? []).sort(compareFindings);
+  const found = ofLinks.concat(shortageFinding(own) ?? starvedFinding(own) ?? []).sort(compareFindings);
   const withSilences = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
   const { findings: visible, isSilenced: isAccepted } = withSilences(

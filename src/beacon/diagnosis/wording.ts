@@ -4,7 +4,8 @@ import { agentWords } from "./causes/agent-causes.js";
 import { clockWords } from "./causes/clocks.js";
 import { BOTH_PORTS_TEXT, groupWords } from "./causes/closed-group.js";
 import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords, starvedWords } from "./causes/node-causes.js";
-import { busyText, type CauseWords, causesText, noCauseText } from "./causes/words.js";
+import { shortageWords } from "./causes/shortages.js";
+import { busyText, type CauseWords, causesText, noCauseText, refusalsOf } from "./causes/words.js";
 import type { Finding } from "./findings.js";
 import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
@@ -53,6 +54,7 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "new-key") return newKeyWords(locationText(finding));
   if (hint?.type === "nomad-client") return nomadClientWords(locationText(finding));
   if (hint?.type === "starved") return starvedWords(locationText(finding), hint.p95Us);
+  if (hint?.type === "shortage") return shortageWords(locationText(finding), hint.cause);
   if (hint?.type === "target-host") return targetHostWords(finding, hint.service);
   if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
@@ -117,8 +119,10 @@ export function adviceText(finding: Finding, options: AdviceOptions = {}): strin
 
 function adviceWithoutHops(finding: Finding, options: AdviceOptions): string {
   const { kind, hint, counters = [] } = finding;
+  const refusals = causesText(refusalsOf(counters));
+  if (refusals !== undefined) return refusals;
   const [causes, advice] = [causesText(counters), adviceWithoutCounters(finding, options)];
-  // Counters cannot explain the faults of a sidecar or of its probes.
+  // Other counters cannot explain the faults of a sidecar or of its probes.
   if (kind === "host-stalled" || kind === "probe-port") return advice;
   if (causes === undefined) return hint === undefined ? `${advice} ${noCauseText(counters) ?? ""}`.trimEnd() : advice;
   // A cause says where to look better than the general advice for a node or link does.

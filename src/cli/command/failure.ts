@@ -1,12 +1,13 @@
 /**
  * Turns an error into an error code, a message with advice, and an exit code. Errors are matched by name and code,
- * never by their text.
+ * and by their text only for a system error that a library quotes.
  */
 import { type Command, Errors } from "@oclif/core";
 import type { AgentError } from "../../agents/agent-error.js";
 import { connectionAdvice } from "../../agents/consul/advice.js";
 import type { ConsulError, ConsulErrorCode } from "../../agents/consul/api.js";
 import type { ApiError, ApiErrorCode } from "../../api/messages/api-error.js";
+import { shortageAdvice } from "../../beacon/diagnosis/causes/shortages.js";
 import { DEFAULT_SIDECAR_ADDRESS, isWorkstation } from "./other-host.js";
 import { printableLines } from "../terminal/printable.js";
 import { taskAdvice } from "./task-advice.js";
@@ -89,7 +90,8 @@ export function describeFailure(error: unknown, command: CommandFlags): CommandF
   const exitCode = exitCodeOf(error);
   const code = exitCode === EXIT.usage ? "usage" : (codeOf(error) ?? "error");
   const knownFlags = { ...command.baseFlags, ...command.flags };
-  const advice = (workstationAdvice(error, command) ?? adviceOf(error)).filter((sentence) =>
+  const shortage = code === "unreachable" ? shortageAdvice(error.message) : undefined;
+  const advice = (shortage ? [shortage] : (workstationAdvice(error, command) ?? adviceOf(error))).filter((sentence) =>
     [...sentence.replace(OTHER_COMMAND, "").matchAll(/--([a-z-]+)/g)].every(([, flag = ""]) => flag in knownFlags),
   );
   // oclif begins some lines with a tab.

@@ -2,7 +2,7 @@
  * Writes faults as one page of plain text for a reader who does not know this product, such as a network team. It names
  * every node with its address, and gives whole times in UTC.
  */
-import { causeWords, noCauseText } from "../../beacon/diagnosis/causes/words.js";
+import { causeWords, noCauseText, refusalsOf } from "../../beacon/diagnosis/causes/words.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { type FindingKind, KINDS } from "../../beacon/diagnosis/kinds.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
@@ -235,7 +235,8 @@ function nextStepLines({ finding, condition }: Fault): string[] {
     }),
   );
   const isGeneral = finding.hint === undefined && KINDS[finding.kind].cure === undefined;
-  if (condition !== undefined || (isGeneral && cures.length > 0)) return cures;
+  if (condition !== undefined || refusalsOf(finding.counters).length > 0 || (isGeneral && cures.length > 0))
+    return cures;
   return [...cures, adviceText({ ...finding, traces: [], counters: [] })];
 }
 

@@ -1,5 +1,6 @@
 /** Computes the STATE column of node tables: "good", or what is wrong. It agrees with the verdict above the table. */
 import { isAboutClock } from "../../beacon/diagnosis/causes/clocks.js";
+import { shortageLabel } from "../../beacon/diagnosis/causes/shortages.js";
 import { endsOf, type LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import type { PresentFault } from "../../beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
@@ -141,6 +142,7 @@ function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | un
 
 function shortText(finding: PresentFault["finding"]): string {
   if (finding.hint?.type === "nomad-client") return "Nomad is down";
+  if (finding.hint?.type === "shortage") return shortageLabel(finding.hint.cause);
   return isAboutClock(finding) ? "wrong clock" : KINDS[finding.kind].words.short;
 }
 

@@ -355,8 +355,9 @@ function withWorst(incident: Incident, fault: Fault): Incident {
 }
 
 function updatedHint({ hint: before }: Finding, now: Finding, worst: Finding): Finding["hint"] {
-  // A lack of CPU does not explain a delay of the network. Like other figures, the longest wait is kept.
-  if (now.hint?.type === "starved" && worst.kind !== now.kind) return undefined;
+  // A lack of CPU or of ports does not explain a delay of the network.
+  if (now.kind === "too-busy" && worst.kind !== now.kind) return undefined;
+  // Like other figures, the longest wait is kept.
   if (now.hint?.type === "starved" && before?.type === "starved" && before.p95Us > now.hint.p95Us) return before;
   // The nodes of a closed group report its end one by one.
   if (before?.type === "group" && now.hint?.type === "group" && before.size > now.hint.size) return before;

@@ -2,7 +2,7 @@
 import { isTokenRevoked } from "../../beacon/diagnosis/summary/own-failures.js";
 import { observerSeeds } from "../../beacon/quality/draw.js";
 import type { Verified } from "../../beacon/records/envelope.js";
-import type { NodeState } from "../../beacon/records/record.js";
+import type { Cause, NodeState } from "../../beacon/records/record.js";
 import type { PinUpdate } from "../../beacon/trust/pins.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { type Loops, onTick } from "../../runtime/loops.js";
@@ -37,6 +37,8 @@ export interface Probe extends Pick<SignedLinks, "summary" | "reach" | "recentPr
   bind: () => Promise<void> | undefined;
   /** Returns the probing fields of the state record. */
   stateFields: () => Partial<NodeState>;
+  /** Returns the packets to linked peers that this host's kernel has lately refused to send. */
+  refusedSends: () => Cause[];
   probing: Probing;
   /** The history covers the last day of each link, and gives the link's usual round-trip time. */
   history: LinkHistory;
@@ -215,6 +217,11 @@ export function createProbe(
         ...(otherFaults.length > 0 && { otherFaults }),
       };
     },
+    refusedSends: () =>
+      (prober.report?.refusedSends ?? []).flatMap(({ id, ...refused }) => {
+        const { peer } = links.linkReports().find(({ peerKey }) => peerKey === id) ?? {};
+        return peer === undefined ? [] : { ...refused, peer };
+      }),
     peers: () => peerRecords.records(),
     linked: () => new Set(links.linkReports().map(({ peerKey }) => peerKey)),
     loops: {

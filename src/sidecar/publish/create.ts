@@ -13,6 +13,7 @@ import type { SidecarContext } from "../inputs.js";
 import { LINUX, withSerialReads } from "../measure/counters/counter-reader.js";
 import { OwnCauses, type OwnCausesDeps } from "../measure/counters/own-causes.js";
 import { PortSpeeds } from "../measure/counters/port-speeds.js";
+import { trySockets } from "../measure/counters/shortage-watch.js";
 import { defaultHostPaths } from "../measure/host.js";
 import { LocalNodeReader, type LocalNodeReaderDeps } from "../measure/local-node-reader.js";
 import type { Probe } from "../probe/create.js";
@@ -117,7 +118,7 @@ export function createPublishing(
   const proofOf = (allocationId: string) => contributions.map((each) => each.proofOf?.(allocationId)).find(Boolean);
   const invalidFaults = new InvalidFaultFilter(logger);
   const speeds = new PortSpeeds(settings.stateDir, logger);
-  const causes = host.createCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds });
+  const causes = host.createCauses({ kernel: withSerialReads(LINUX), clock, logger, speeds, trySockets });
   const networkFields = async (agent: AgentSelf | undefined): Promise<ContributedStateFields> => {
     await probe.bind();
     const probed = invalidFaults.filter(probe.stateFields());
@@ -127,6 +128,7 @@ export function createPublishing(
       gossipPort: agent?.gossipPort,
       links: probed.links ?? [],
       recentProbes: probe.recentProbes,
+      refusedSends: probe.refusedSends,
       isReported: watch.peerRecords.faultReporters().length > 0,
     });
     return { ...probed, ...own };

@@ -85,8 +85,8 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
       `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}. ${causesText(counters) ?? ""}`.trimEnd();
     return { status: "passing", state, subject: [state, ...peers.sort()].join() + countersSubject(counters), output };
   }
-  const starved = findings.find(({ hint }) => hint?.type === "starved");
-  const words = starved && causeWordsOf(starved);
+  const busy = findings.find(({ kind }) => kind === "too-busy");
+  const words = busy && causeWordsOf(busy);
   if (words !== undefined)
     return { status: "passing", state, subject: words.text, output: `${words.text} ${words.proof} ${words.cure}` };
   // A bad link that is only silenced has been listed above, so any that remains is accepted.

@@ -128,6 +128,7 @@ const STATE_FIELDS_WITHOUT_DEADBAND: readonly (keyof NodeState)[] = [
   "stalledAtMs",
   "isTooBusy",
   "starvedSinceMs",
+  "shortage",
   "unknownSender",
   "hasOverdueMessage",
   "downWorkloads",
@@ -168,8 +169,8 @@ export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
 /** Returns true if another counter has risen, or a busy period has begun. Counts and rates wait for the next write. */
 function hasNewCause(before: NodeState, now: NodeState): boolean {
   const written = before.counters?.causes ?? [];
-  const isNew = ({ counter, device }: Cause): boolean =>
-    !written.some((one) => one.counter === counter && one.device === device);
+  const isNew = ({ counter, device, peer }: Cause): boolean =>
+    !written.some((one) => one.counter === counter && one.device === device && one.peer === peer);
   const busySinceMs = now.busyPeriods?.at(-1)?.sinceMs;
   return (
     now.counters?.causes.some(isNew) === true ||

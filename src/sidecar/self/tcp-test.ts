@@ -5,6 +5,7 @@
 import { readFile } from "node:fs/promises";
 import { connect } from "node:net";
 import type { TcpFailure } from "../../beacon/records/codecs/link-codec.js";
+import { omitUndefined } from "../../base/omit-undefined.js";
 import { onTimeout } from "../../runtime/clock.js";
 
 /** `hung` means that the network works: the peer's kernel has acknowledged the FIN, but its agent does not respond. */
@@ -31,21 +32,21 @@ const RESULT_BY_CONNECT_ERROR: Readonly<Record<string, TcpResult>> = {
 /** The kernel's numbers for FIN_WAIT1, in which the FIN is unacknowledged, and for FIN_WAIT2. */
 const RESULT_BY_SOCKET_STATE: Readonly<Record<string, TcpResult>> = { "04": "stalled", "05": "hung" };
 
-/** Never rejects. If the signal aborts, the result is `unknown`. */
+/** Never rejects. The result is `unknown` if the signal aborts, or if this host fails with the error code `errno`. */
 export function testTcpPort(
   { address, port }: { address: string; port: number },
   { timeoutMs = DEFAULT_TIMEOUT_MS, signal, source }: TcpTestOptions = {},
-): Promise<{ result: TcpResult; connectMs?: number }> {
+): Promise<{ result: TcpResult; connectMs?: number; errno?: string }> {
   if (signal?.aborted === true) return Promise.resolve({ result: "unknown" });
   return new Promise((resolve) => {
     let startMs = performance.now();
     let connectMs: number | undefined;
     const abort = (): void => settle("unknown");
-    const settle = (result: TcpResult): void => {
+    const settle = (result: TcpResult, errno?: string): void => {
       cancelTimeout();
       signal?.removeEventListener("abort", abort);
       socket.destroy();
-      resolve(connectMs === undefined ? { result } : { result, connectMs });
+      resolve(omitUndefined({ result, connectMs, errno }));
     };
     let cancelTimeout = onTimeout(timeoutMs, () => settle("blocked"));
     const socket = connect({ host: address, port, ...(source !== undefined && { localAddress: source }) }, () => {
@@ -62,7 +63,9 @@ export function testTcpPort(
     socket.on("error", ({ code = "", syscall }: NodeJS.ErrnoException) => {
       // An agent in a container binds an address that this host lacks.
       if (syscall === "bind") resolve(testTcpPort({ address, port }, { timeoutMs, signal }));
-      settle(connectMs === undefined ? (RESULT_BY_CONNECT_ERROR[code] ?? "unknown") : "connected");
+      const result = connectMs === undefined ? RESULT_BY_CONNECT_ERROR[code] : "connected";
+      if (result === undefined) settle("unknown", code);
+      else settle(result);
     });
     signal?.addEventListener("abort", abort);
   });

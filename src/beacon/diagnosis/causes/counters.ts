@@ -21,7 +21,11 @@ export function withCounters<Finding extends Place & { worst?: LinkIssue; sinceM
     const { counters: report, issuedAtMs = 0 } = viewOf(node)?.state?.record ?? {};
     if (report === undefined) return [];
     const causes = report.causes
-      .filter((cause) => cause.sinceMs <= sinceMs + RISE_WINDOW_MS && cause.untilMs >= sinceMs - START_TOLERANCE_MS)
+      .filter((cause) => cause.untilMs >= sinceMs - START_TOLERANCE_MS)
+      // Refused sends explain only their own link. Their count can be younger than the fault, as after a restart.
+      .filter(({ peer, ...cause }) =>
+        peer === undefined ? cause.sinceMs <= sinceMs + RISE_WINDOW_MS : endsOf(worst).includes(peer),
+      )
       .slice(0, MAX_CAUSES_PER_NODE);
     // A record from before the fault rules nothing out, and neither do two nodes for a whole network.
     const rulesOut = issuedAtMs > sinceMs && (scope === "host" || scope === "link");

@@ -107,5 +107,27 @@ const SOURCES = [
   },
 ] as const satisfies readonly CounterSource<string>[];
 
+/** The prober counts these itself, for each peer. `PEER` is replaced too. */
+const REFUSALS = [
+  {
+    name: "own-firewall",
+    text: "The firewall of NODE has refused to send COUNT packets to PEER",
+    cure: "Check the OUTPUT chain of NODE with `nft list ruleset` or `iptables -S OUTPUT`.",
+  },
+  {
+    name: "no-route",
+    text: "NODE has had no route for COUNT packets to PEER",
+    cure: "Check the routes and interfaces of NODE with `ip route` and `ip address`.",
+  },
+] as const;
+
+export type RefusalName = (typeof REFUSALS)[number]["name"];
 export type CounterName = (typeof SOURCES)[number]["name"];
 export const COUNTER_SOURCES: readonly CounterSource[] = SOURCES;
+export const CAUSE_WORDS: readonly { name: string; label?: string; text: string; cure: string }[] = [
+  ...REFUSALS,
+  ...SOURCES,
+];
+
+/** These counters rise if the connection table is full. */
+export const isTableCounter = (name: string): boolean => name === "conntrack" || name === "conntrack-full";

@@ -2,7 +2,7 @@
 import type { BusyPeriod, Cause, CounterReport, SlowPort } from "../../records/record.js";
 import { withCommas } from "../../../base/text/figure-text.js";
 import { formatSinceUtc } from "../../../base/text/time-text.js";
-import { COUNTER_SOURCES } from "./sources.js";
+import { CAUSE_WORDS } from "./sources.js";
 
 /** One node's report, with the causes that belong to a finding. */
 export interface NodeCounters extends CounterReport {
@@ -27,13 +27,16 @@ export function causeText(node: string, cause: Cause): string {
 }
 
 /** Returns what the counter shows, without a time, and its cure, which is empty for an unknown counter. */
-export function causeWords(node: string, { counter, device = "", count }: Cause): { fact: string; cure: string } {
+export function causeWords(
+  node: string,
+  { counter, device = "", peer = "", count }: Cause,
+): { fact: string; cure: string } {
   const { text = `The counter ${counter} of NODE has risen by COUNT`, cure = "" } = sourceOf(counter) ?? {};
-  const values: Record<string, string> = { NODE: node, DEVICE: device, COUNT: withCommas(count) };
+  const values: Record<string, string> = { NODE: node, DEVICE: device, PEER: peer, COUNT: withCommas(count) };
   const fill = (words: string): string =>
     words
       .replace(/\{(.*?)\|(.*?)\}/g, count === 1 ? "$1" : "$2")
-      .replace(/NODE|DEVICE|COUNT/g, (name) => values[name] ?? name);
+      .replace(/NODE|DEVICE|PEER|COUNT/g, (name) => values[name] ?? name);
   return { fact: fill(text), cure: fill(cure) };
 }
 
@@ -41,6 +44,13 @@ export function causeWords(node: string, { counter, device = "", count }: Cause)
 export function causesText(reports: readonly NodeCounters[]): string | undefined {
   const texts = reports.flatMap(({ node, causes }) => causes.map((cause) => causeText(node, cause)));
   return texts.length === 0 ? undefined : texts.slice(0, MAX_NAMED_CAUSES).join(" ");
+}
+
+/** Returns the reports with only the sends that a node's kernel has refused. They prove where the packets are lost. */
+export function refusalsOf(reports: readonly NodeCounters[] = []): NodeCounters[] {
+  return reports
+    .map((report) => ({ ...report, causes: report.causes.filter(({ peer }) => peer !== undefined) }))
+    .filter(({ causes }) => causes.length > 0);
 }
 
 /** Returns a sentence such as `No error counter on node-3 rose during the fault (checked: carrier, CRC).`, if there is a report. */
@@ -69,5 +79,5 @@ function rateText(kbit: number): string {
 }
 
 function sourceOf(counter: string) {
-  return COUNTER_SOURCES.find(({ name }) => name === counter);
+  return CAUSE_WORDS.find(({ name }) => name === counter);
 }

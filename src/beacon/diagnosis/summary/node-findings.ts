@@ -7,6 +7,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { SignedLinkReport } from "../../records/record.js";
 import { isTrusted, type NodeView } from "../../trust/node-view.js";
 import { isAboutClock } from "../causes/clocks.js";
+import { RESOURCES } from "../causes/shortages.js";
 import type { Diagnosis } from "../diagnosis.js";
 import { MIN_WITNESSES } from "../faulty-nodes.js";
 import type { Finding } from "../findings.js";
@@ -75,8 +76,8 @@ function isJustAfterOutage(nodes: readonly NodeView[], nowMs: number): boolean {
 }
 
 /**
- * Returns a finding for each node that is starved, or too busy to confirm what one of its links shows, unless another
- * finding says that it stalls.
+ * Returns a finding for each node that cannot open sockets. Unless another finding says that it stalls, a node also gets
+ * one if it is starved, or too busy to confirm what one of its links shows.
  */
 export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present" | "findings">): Finding[] {
   const stalled = new Set(
@@ -86,12 +87,13 @@ export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present"
         scope === "host" ? nodes[0] : hint && "node" in hint ? hint.node : worst?.to.name,
       ),
   );
-  return [...present.values()]
-    .filter(({ name, state }) => state?.record.isTooBusy && !stalled.has(name))
-    .flatMap(
-      (view) =>
-        starvedFinding(view) ?? (view.state?.record.links?.some(isUnjudged) ? degradedNode("too-busy", view) : []),
+  const busyFinding = (view: NodeView): Finding | undefined => {
+    if (!view.state?.record.isTooBusy || stalled.has(view.name)) return undefined;
+    return (
+      starvedFinding(view) ?? (view.state.record.links?.some(isUnjudged) ? degradedNode("too-busy", view) : undefined)
     );
+  };
+  return [...present.values()].flatMap((view) => shortageFinding(view) ?? busyFinding(view) ?? []);
 }
 
 /** Returns a finding if the node signs that packets wait too long for its sidecar. */
@@ -99,6 +101,16 @@ export function starvedFinding(view: NodeView): Finding | undefined {
   const { starvedSinceMs: sinceMs, hostDelay } = view.state?.record ?? {};
   if (sinceMs === undefined || hostDelay === undefined) return undefined;
   return { sinceMs, hint: { type: "starved", p95Us: hostDelay.p95Us }, ...degradedNode("too-busy", view) };
+}
+
+/** Returns a finding if the node signs that it cannot open sockets. A resource of a later release is ignored. */
+export function shortageFinding(view: NodeView): Finding | undefined {
+  const { shortage } = view.state?.record ?? {};
+  const cause = RESOURCES.find((known) => known === shortage?.resource);
+  return (
+    shortage &&
+    cause && { sinceMs: shortage.sinceMs, hint: { type: "shortage", cause }, ...degradedNode("too-busy", view) }
+  );
 }
 
 /** A sidecar discards the round trips that it timed during a stall, so a link can have replies and no round trip. */

@@ -155,6 +155,8 @@ const causeFields = {
   counter: counterField,
   /** The network interface is absent for a counter of the whole node. */
   device: nonEmpty(matching(DEVICE_RULE)),
+  /** The node's kernel has refused to send packets to this peer. Absent for other counters. */
+  peer: optional(name),
   /** The counter's rise between the two times. */
   count: int(),
   sinceMs: time,
@@ -324,6 +326,8 @@ const nodeStateFields = {
   pacesScans: trueOrAbsent,
   /** The report is present only while one of the node's links has a fault. */
   counters: optional(message(counterReportFields)),
+  /** The node cannot open sockets. The resource is named in diagnosis/causes/shortages.ts. */
+  shortage: optional(message({ resource: counterField, sinceMs: time })),
   /** The ports that have negotiated a lower speed than they had, or half duplex. */
   slowPorts: nonEmpty(list(message(slowPortFields), MAX_CAUSES)),
   /** The list covers the last day, and the newest period is last. */

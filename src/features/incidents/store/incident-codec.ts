@@ -1,5 +1,6 @@
 /** Checks the JSON of an incident, which any node can have written. */
 import { AGENT_CAUSE_NAMES, type AgentHint } from "../../../beacon/diagnosis/causes/agent-causes.js";
+import { RESOURCES, type ShortageHint } from "../../../beacon/diagnosis/causes/shortages.js";
 import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
@@ -36,7 +37,14 @@ const strings = array(string);
 
 const label = object({ type: stringEnum(["zone", "rack"]), name: text });
 const side = object({ label: optional(label), nodes: strings });
-const cause = object({ counter: text, device: optional(text), count, sinceMs: time, untilMs: time });
+const cause = object({
+  counter: text,
+  device: optional(text),
+  peer: optional(text),
+  count,
+  sinceMs: time,
+  untilMs: time,
+});
 const flow = optional(object({ sourcePort: count, hops: strings, isRejected: trueOrAbsent }));
 const failingPorts = field((ports) => [ports].flat().filter(isFigure));
 const storedTrace = object({
@@ -65,6 +73,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   "no-peers": object({}),
   "never-worked": object({}),
   starved: object({ p95Us: figureOrZero }),
+  shortage: object({ cause: stringEnum(RESOURCES) }),
   stalled: object({ node: text }),
   "unknown-sender": object({ node: text, address: text }),
   server: object({ name: optional(text), address: text, port: count, failure, advertiser: optional(text) }),
@@ -130,6 +139,7 @@ function readWorstLink(value: unknown): LinkIssue {
 function readHint(value: unknown): CauseHint | undefined {
   const { type } = value as CauseHint;
   if (type === "agent" && !AGENT_CAUSE_NAMES.includes((value as AgentHint).cause)) return undefined;
+  if (type === "shortage" && !RESOURCES.includes((value as ShortageHint).cause)) return undefined;
   return typeof type === "string" && Object.hasOwn(HINTS, type)
     ? ({ type, ...HINTS[type].read(value) } as CauseHint)
     : undefined;

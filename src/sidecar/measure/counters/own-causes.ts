@@ -1,26 +1,42 @@
 /** Reads this node's counters, ports and traffic, and returns what the node signs about them. It logs each cause once. */
 import type { Logger } from "pino";
-import { DEFAULT_GOSSIP_PORT } from "../../../beacon/diagnosis/causes/sources.js";
+import {
+  DEFAULT_GOSSIP_PORT,
+  DEFAULT_MIN_COUNT,
+  isTableCounter,
+  type RefusalName,
+} from "../../../beacon/diagnosis/causes/sources.js";
 import { busyText, causeText, noCauseText, slowPortText } from "../../../beacon/diagnosis/causes/words.js";
 import { isDelay } from "../../../beacon/diagnosis/detect/delay.js";
 import type { CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
-import type { BusyPeriod, LinkFault, NodeState, SignedLinkReport, SlowPort } from "../../../beacon/records/record.js";
+import type {
+  BusyPeriod,
+  Cause,
+  LinkFault,
+  NodeState,
+  SignedLinkReport,
+  SlowPort,
+} from "../../../beacon/records/record.js";
+import { MAX_CAUSES } from "../../../beacon/records/codecs/state-codec.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { parseNetDev } from "../interfaces.js";
 import { HostRead } from "../reading.js";
 import { CounterLog } from "./counter-log.js";
 import {
+  type CounterValue,
   type Devices,
   findDevices,
   findDevicesBehindNat,
   type HostKernel,
   readCounters,
   readPortModes,
+  risesBetween,
 } from "./counter-reader.js";
 import type { PortSpeeds } from "./port-speeds.js";
+import { ShortageWatch, type ShortageWatchDeps } from "./shortage-watch.js";
 import { type Delay, delayOf, TrafficJumps } from "./traffic-jumps.js";
 
-export interface OwnCausesDeps {
+export interface OwnCausesDeps extends Pick<ShortageWatchDeps, "trySockets"> {
   kernel: HostKernel;
   clock: Clock;
   logger: Pick<Logger, "info" | "warn">;
@@ -34,11 +50,12 @@ export interface OwnSituation {
   gossipPort: number | undefined;
   links: readonly SignedLinkReport[];
   recentProbes: () => readonly (readonly CountedProbe[])[];
+  refusedSends: () => readonly Cause[];
   /** True if a peer signs a fault on its link to this node. */
   isReported: boolean;
 }
 
-export type CauseFields = Pick<NodeState, "counters" | "slowPorts" | "busyPeriods">;
+export type CauseFields = Pick<NodeState, "counters" | "slowPorts" | "busyPeriods" | "shortage">;
 
 /** The intervals are just under a multiple of the tick of 5 s. */
 const REST_INTERVAL_MS = 29_000;
@@ -55,19 +72,25 @@ export class OwnCauses {
   readonly #traffic = new TrafficJumps();
   /** The devices stay known while their carrier is lost, when no running interface has the address. */
   #devices: Devices | undefined;
+  /** An address of those devices. */
+  #localAddress: string | undefined;
   #gossipPort = DEFAULT_GOSSIP_PORT;
   #firstReadMonoMs: number | undefined;
   #readMonoMs = Number.NEGATIVE_INFINITY;
   #suspectedSinceMs: number | undefined;
   #counters: CauseFields["counters"];
+  #lastValues: readonly CounterValue[] | undefined;
+  #tableFullAtMs = Number.NEGATIVE_INFINITY;
   #slowPorts: readonly SlowPort[] = [];
   readonly #loggedMonoMs = new Map<string, number>();
   readonly #counterRead: HostRead;
   readonly #trafficRead: HostRead;
+  readonly #shortages: ShortageWatch;
 
   constructor(private readonly deps: OwnCausesDeps) {
     this.#counterRead = new HostRead(deps.clock);
     this.#trafficRead = new HostRead(deps.clock);
+    this.#shortages = new ShortageWatch(deps);
   }
 
   /** Call it at each tick. It never rejects or hangs because of a file that it cannot read. */
@@ -93,7 +116,10 @@ export class OwnCauses {
     }
     const delay = (): Delay => delayOf(links, recentProbes(), clock.nowMs());
     const busyPeriods = (await this.#trafficRead.run(() => this.#readTraffic(delay))) ?? [];
+    const shortage =
+      this.#localAddress && this.#shortages.tick({ address: this.#localAddress, port: this.#gossipPort });
     const fields = {
+      ...(shortage && { shortage }),
       ...(hasFault && this.#counters && { counters: this.#counters }),
       ...(this.#slowPorts.length > 0 && { slowPorts: this.#slowPorts }),
       ...(busyPeriods.length > 0 && { busyPeriods }),
@@ -102,7 +128,7 @@ export class OwnCauses {
     return fields;
   }
 
-  async #readCounters({ address, gossipPort }: OwnSituation, startsMs: readonly number[]): Promise<void> {
+  async #readCounters({ address, gossipPort, refusedSends }: OwnSituation, startsMs: readonly number[]): Promise<void> {
     const { kernel, clock, speeds } = this.deps;
     this.#gossipPort = gossipPort ?? this.#gossipPort;
     if (address === undefined) return;
@@ -110,13 +136,35 @@ export class OwnCauses {
       (await findDevices(address, kernel)) ?? this.#devices ?? (await findDevicesBehindNat(address, kernel));
     this.#devices = devices;
     if (devices === undefined) return;
+    const addresses = (kernel.interfaces()[devices.name] ?? []).map((one) => one.address);
+    this.#localAddress = addresses.includes(address) ? address : (addresses[0] ?? this.#localAddress);
+    const refused = refusedSends();
     const [values, modes] = await Promise.all([
       readCounters(devices, this.#gossipPort, kernel),
       readPortModes(devices, kernel),
     ]);
     this.#log.add(values, clock.nowMs(), startsMs);
-    this.#counters = this.#log.report(startsMs);
+    const report = this.#log.report(startsMs);
+    const refusals = this.#refusalsAmong(refused, values);
+    const causes = [...refusals, ...(report?.causes ?? [])].slice(0, MAX_CAUSES);
+    this.#counters = refusals.length === 0 ? report : { read: report?.read ?? [], causes };
     this.#slowPorts = speeds.slowPortsOf(modes, clock.nowMs());
+  }
+
+  /**
+   * A refused send is a cause without a usual rate. A full connection table refuses with the same error as a firewall,
+   * so `values` must have been read after the sends, and two readings are needed to rule it out.
+   */
+  #refusalsAmong(refused: readonly Cause[], values: readonly CounterValue[]): Cause[] {
+    const before = this.#lastValues;
+    this.#lastValues = values;
+    if (before === undefined) return [];
+    const signs = [...risesBetween(before, values), ...values.filter(({ counter }) => counter === "conntrack-full")];
+    if (signs.some(({ counter, value }) => isTableCounter(counter) && value > 0))
+      this.#tableFullAtMs = this.deps.clock.nowMs();
+    const mayBeTable = ({ counter, sinceMs }: Cause): boolean =>
+      counter === ("own-firewall" satisfies RefusalName) && this.#tableFullAtMs >= sinceMs;
+    return refused.filter((cause) => cause.count >= DEFAULT_MIN_COUNT && !mayBeTable(cause));
   }
 
   async #readTraffic(delay: () => Delay): Promise<BusyPeriod[]> {
@@ -130,11 +178,17 @@ export class OwnCauses {
     return this.#traffic.add(own.length === 0 ? undefined : totals, clock.nowMs(), delay);
   }
 
-  #logNews(node: string, { counters, slowPorts = [], busyPeriods }: CauseFields, faults: readonly LinkFault[]): void {
+  #logNews(
+    node: string,
+    { counters, slowPorts = [], busyPeriods, shortage }: CauseFields,
+    faults: readonly LinkFault[],
+  ): void {
     const { logger } = this.deps;
     for (const port of slowPorts)
       if (this.#isNews(JSON.stringify(port)))
         logger.warn({ ...port, advice: slowPortText(node, port) }, "a network port is slower than it should be");
+    if (shortage !== undefined && this.#isNews(shortage.resource))
+      logger.warn({ resource: shortage.resource }, "this node has run out of ports or file descriptors");
     const busy = busyPeriods?.at(-1);
     if (busy !== undefined && busy.untilMs === undefined && faults.some(isDelay) && this.#isNews("busy"))
       logger.info({ text: busyText(node, busy) }, "a delay began with a jump in this node's own traffic");

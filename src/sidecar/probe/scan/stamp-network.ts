@@ -15,7 +15,7 @@ import {
 } from "../stamp/scan-packet.js";
 import { CLOCK_ERROR_ESTIMATE, decodeReflectorPacket, encodeSenderPacket } from "../stamp/stamp-packet.js";
 import { AUTHENTICATED } from "../stamp/stamp-layout.js";
-import { type AddressFamily, familyOf, type UdpSocket, openSourceSocket } from "../stamp/udp-socket.js";
+import { type AddressFamily, familyOf, type OnRefusal, type UdpSocket, openSourceSocket } from "../stamp/udp-socket.js";
 import { MIN_PEER_STALL_NS } from "./peer-stalls.js";
 import type { ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
@@ -25,6 +25,7 @@ export interface StampNetworkDeps {
   /** Returns the socket of the regular probes. The caller must pass the scan replies that arrive on it to `receive`. */
   regularSocket(target: ScanTarget): UdpSocket | undefined;
   replaceRegularPort(target: ScanTarget): Promise<void>;
+  onRefusal?: OnRefusal;
 }
 
 interface SentProbe extends Pick<ScanProbe, "onStall"> {
@@ -120,7 +121,7 @@ export class StampNetwork implements ScanNetwork {
     const timestamp = ntpFromUnixNs(BigInt(clock.nowMs()) * 1_000_000n);
     const head = { sequence: encodeScanSequence(number, askRounds), timestamp, error: CLOCK_ERROR_ESTIMATE, ssid: 0 };
     const packet = encodeSenderPacket(head, target.key, bytes - headerBytes);
-    socket.send(packet, target);
+    socket.send(packet, target, this.deps.onRefusal);
     this.sent.probes += 1;
     this.sent.bytes += packet.length + headerBytes;
     if (shared !== undefined) shared.users += 1;

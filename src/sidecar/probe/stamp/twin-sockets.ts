@@ -103,8 +103,11 @@ export class TwinSockets {
   }
 
   /** Returns when the packet entered the host's send queue. That is "unknown" if it was refused, or waits for ARP. */
-  send(bytes: Uint8Array, to: ProbeEndpoint): KernelTime {
-    if (!this.#sendTo(bytes, to)) return "unknown";
+  send(bytes: Uint8Array, to: ProbeEndpoint, onRefusal?: (code: string, to: ProbeEndpoint) => void): KernelTime {
+    if (!this.#sendTo(bytes, to)) {
+      onRefusal?.(getSystemErrorName(-this.libc.errno()), to);
+      return "unknown";
+    }
     const wallNs = this.#readDeparture();
     if (wallNs !== undefined) return this.#clock.toMonotonic(wallNs);
     // Broadcasts reach both sockets, and can fill the buffer that the error queue shares.

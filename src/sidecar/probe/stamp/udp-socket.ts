@@ -28,6 +28,9 @@ export interface UdpSocketOptions {
   onMessage: (bytes: Uint8Array, from: ProbeEndpoint, readNs: bigint, arrival?: KernelTime) => void;
 }
 
+/** Gets the system's error code if the kernel refuses to send a packet. */
+export type OnRefusal = (code: string, to: ProbeEndpoint) => void;
+
 export class UdpSocket {
   private constructor(
     private readonly socket: Socket,
@@ -69,10 +72,12 @@ export class UdpSocket {
   }
 
   /** Returns the packet's departure, or undefined if the socket has no timestamps. A refused packet is lost. */
-  send(bytes: Uint8Array, to: ProbeEndpoint): KernelTime | undefined {
+  send(bytes: Uint8Array, to: ProbeEndpoint, onRefusal?: OnRefusal): KernelTime | undefined {
     try {
-      if (this.twins !== undefined) return this.twins.send(bytes, to);
-      this.socket.send(bytes, to.port, to.address);
+      if (this.twins !== undefined) return this.twins.send(bytes, to, onRefusal);
+      this.socket.send(bytes, to.port, to.address, (error: NodeJS.ErrnoException | null) => {
+        if (error?.code !== undefined) onRefusal?.(error.code, to);
+      });
     } catch {
       // Node throws for an invalid destination, such as port 0, and for a closed socket.
     }

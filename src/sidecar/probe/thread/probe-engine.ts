@@ -17,6 +17,7 @@ import { StampNetwork } from "../scan/stamp-network.js";
 import {
   type AddressFamily,
   familyOf,
+  type OnRefusal,
   UdpSocket,
   type UdpSocketOptions,
   openSourceSocket,
@@ -24,6 +25,7 @@ import {
 import { systemTimers, SystemProbeClock } from "../stamp/probe-clock.js";
 import type { KnownSender, ProbeEndpoint, ProbeSettings, ProbeTarget } from "../probe-settings.js";
 import type { ProbeReport, TargetSample } from "./probe-report.js";
+import { RefusedSends } from "./refused-sends.js";
 import { loadLibc } from "../stamp/libc.js";
 import { type Answer, Reflector } from "../stamp/reflector.js";
 import { SessionSender } from "../stamp/session-sender.js";
@@ -64,6 +66,8 @@ export class ProbeEngine {
   private readonly scanNetwork: StampNetwork;
   private readonly scanner: Scanner;
   private readonly stopping = childController(undefined);
+  private readonly refusedSends = new RefusedSends();
+  private readonly onRefusal: OnRefusal = (code, { address }) => this.refusedSends.add(code, address, Date.now());
   private scanError: string | undefined;
   /** The IDs of the targets whose address family has no socket. */
   private skippedTargetIds: string[] = [];
@@ -93,6 +97,7 @@ export class ProbeEngine {
       clock,
       regularSocket: (target) => this.regularSocket(target),
       replaceRegularPort: (target) => this.replaceRegularPort(target),
+      onRefusal: this.onRefusal,
     });
     this.scanner = new Scanner({
       network: this.scanNetwork,
@@ -111,7 +116,7 @@ export class ProbeEngine {
       clock: this.clock,
       timers: systemTimers,
       random: Math.random,
-      send: (packet, to) => this.regularSocket(to)?.send(packet, to),
+      send: (packet, to) => this.regularSocket(to)?.send(packet, to, this.onRefusal),
       onResidence: ({ id }, sentAtMs, residenceNs) => {
         if (residenceNs >= MIN_PEER_STALL_NS) this.scanner.onPeerStall(id, sentAtMs);
       },
@@ -151,6 +156,7 @@ export class ProbeEngine {
   /** Replaces the peers. A target whose address family this host lacks is skipped, and listed in the reports. */
   async setPeers({ targets, senders, scans = [], callers }: ProbePeers): Promise<void> {
     this.reflector.setSenders(senders);
+    this.refusedSends.setPeers(senders);
     await this.openSources(targets);
     const isSkipped = ({ address }: ProbeEndpoint): boolean => {
       const family = familyOf(address);
@@ -212,6 +218,7 @@ export class ProbeEngine {
       callers,
       receiving: reflector.receiving(),
       scans: omitUndefined({ error: this.scanError, ...this.scanNetwork.sent }),
+      refusedSends: this.refusedSends.recent(atMs),
       rateLimitingPeerIds: this.rateLimitingPeerIds.splice(0),
       ...(this.openError && { skipped: { ids: this.skippedTargetIds, error: this.openError.message } }),
     };
@@ -225,8 +232,8 @@ export class ProbeEngine {
       onMessage: (bytes, from, readNs, arrival) => {
         const result = this.reflector.reflect(bytes, from, readNs, arrival);
         if (!result.ok) return;
-        if (result.delayMs === undefined) sendAnswer(socket, result, from);
-        else setTimeout(() => sendAnswer(socket, result, from), result.delayMs).unref();
+        if (result.delayMs === undefined) sendAnswer(socket, result, from, this.onRefusal);
+        else setTimeout(() => sendAnswer(socket, result, from, this.onRefusal), result.delayMs).unref();
       },
     }).catch(async (error: unknown) => {
       await this.stop();
@@ -332,8 +339,8 @@ export class ProbeEngine {
   }
 }
 
-function sendAnswer(socket: UdpSocket, { reply, onSent }: Answer, to: ProbeEndpoint): void {
-  const departure = socket.send(reply, to);
+function sendAnswer(socket: UdpSocket, { reply, onSent }: Answer, to: ProbeEndpoint, onRefusal: OnRefusal): void {
+  const departure = socket.send(reply, to, onRefusal);
   const followUp = onSent?.(departure);
   if (followUp !== undefined) socket.send(followUp, to);
 }

@@ -4,6 +4,7 @@ import type { ExchangeRecord } from "../../../beacon/quality/exchange.js";
 import type { LinkSummary, ProbeSample } from "../../../beacon/quality/statistics.js";
 import type { IncomingSession, ReflectorCounters } from "../stamp/reflector.js";
 import type { SenderCounters } from "../stamp/session-sender.js";
+import type { RefusedSend } from "./refused-sends.js";
 
 /** The measurements of the probes that this node sends to one peer. */
 export interface OutgoingLink {
@@ -42,6 +43,8 @@ export interface ProbeReport {
   scans?: { probes: number; bytes: number; error?: string };
   /** The IDs of the peers that were found to limit the rate of probes since the previous report. */
   rateLimitingPeerIds?: string[];
+  /** The packets that this host's kernel has lately refused to send. */
+  refusedSends?: RefusedSend[];
 }
 
 export interface TargetSample {

@@ -624,6 +624,19 @@ describe("clusterHealthOf: a node that has stopped publishing", () => {
     });
   });
 
+  test("names a node without free ports as degraded, and ignores a resource of a later release", () => {
+    const lineWith = (resource: string) =>
+      lineFor(
+        cluster({ nodes: { 2: signed({ issuedAtMs: NOW_MS, shortage: { resource, sinceMs: at("03:02:10") } }) } }),
+      );
+    expect(lineWith("ports")).toMatchObject({
+      look: "degraded",
+      suspect: "node-2 has no free ephemeral ports.",
+      advice: expect.stringContaining("ip_local_port_range"),
+    });
+    expect(lineWith("inodes").look).not.toBe("degraded");
+  });
+
   describe("after an outage of Consul", () => {
     const hasLacked = (agoMs = 0) =>
       signed({ ...probing().state?.record, issuedAtMs: NOW_MS - agoMs, hasLackedServers: true });

@@ -31,6 +31,16 @@ describe("describeFailure", () => {
     expect(Object.keys(flags)).toEqual(expect.arrayContaining(advised));
   });
 
+  test.each([
+    ["ApiError", "EADDRNOTAVAIL 127.0.0.1:8000", /\nThis host has no free ephemeral ports\. [^\n]*port_range\.$/],
+    ["NomadError", "ENFILE 10.0.0.1:4646", /no free file descriptors\. .*fs\.file-max/],
+    ["ApiError", "EADDRNOTAVAIL ::1:8000", /Start one with/],
+  ])("fits the advice on an %s to the kernel's error %s", (name, reason, advice) => {
+    const error = Object.assign(new Error(`no answer (connect ${reason} - Local)`), { name, code: "unreachable" });
+    const flags = commands["cluster:metrics"]?.flags ?? {};
+    expect(messageFor(error, flags)).toMatch(advice);
+  });
+
   test("advises Consul's address first, if nothing names a sidecar or Consul", () => {
     const env = jest.replaceProperty(process, "env", {});
     const error = Object.assign(new Error("it failed"), {

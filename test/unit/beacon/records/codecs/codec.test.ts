@@ -56,6 +56,7 @@ describe("beacon and state codecs", () => {
     const withCauses = state({
       counters: { read: ["crc", "of-a-later-release"], causes: [cause] },
       slowPorts: [{ device: "eth1", mbit: 100, formerMbit: 1_000, isHalfDuplex: true }],
+      shortage: { resource: "ports", sinceMs: NOW_MS },
       busyPeriods: [{ sinceMs: NOW_MS, kbit: 95_000, isSending: false }],
     });
     expect(decodeState(encodeState(withCauses))).toEqual(withCauses);

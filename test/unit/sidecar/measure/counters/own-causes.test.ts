@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { withSerialReads } from "../../../../../src/sidecar/measure/counters/counter-reader.js";
 import type { CountedProbe } from "../../../../../src/beacon/diagnosis/detect/probes.js";
-import type { LinkFault, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
+import type { Cause, LinkFault, SignedLinkReport } from "../../../../../src/beacon/records/record.js";
 import { type CauseFields, OwnCauses } from "../../../../../src/sidecar/measure/counters/own-causes.js";
 import { PortSpeeds } from "../../../../../src/sidecar/measure/counters/port-speeds.js";
 import { kernelWith, OWN_ADDRESS } from "../../../../harness/kernel-files.js";
@@ -22,6 +22,8 @@ class Node {
   nowMs = START_MS;
   faults: LinkFault[] = [];
   isReported = false;
+  refused: Cause[] = [];
+  socketError: string | undefined;
   isUndecided = false;
   /** The round trips of the newest replies, after many of 400 µs. */
   newestUs: number[] = [];
@@ -33,6 +35,7 @@ class Node {
     clock: { nowMs: () => this.nowMs, monoMs: () => this.nowMs, sleep: () => setImmediate() },
     logger: { info: this.#log, warn: this.#log },
     speeds: { slowPortsOf: () => [] },
+    trySockets: async () => this.socketError,
   });
 
   begin(what: LinkFault["what"]): number {
@@ -60,6 +63,7 @@ class Node {
         gossipPort: 8301,
         links,
         recentProbes,
+        refusedSends: () => this.refused,
         isReported,
       });
     }
@@ -183,6 +187,66 @@ describe("OwnCauses: counters", () => {
     await node.run(60);
     node.begin("loss");
     expect((await node.run(20, { [CRC]: 10 })).counters?.causes.length).toBe(causes);
+  });
+});
+
+describe("OwnCauses: errors of the kernel", () => {
+  const refusal = (counter: string, sinceMs: number, count = 40): Cause => ({
+    counter,
+    peer: "node-7",
+    count,
+    sinceMs,
+    untilMs: sinceMs,
+  });
+  const TABLE = "/proc/net/stat/nf_conntrack";
+  const [MAX, COUNT] = ["/proc/sys/net/netfilter/nf_conntrack_max", "/proc/sys/net/netfilter/nf_conntrack_count"];
+
+  test("signs the refused sends of a fault that is older than the sidecar, but not a few stray ones", async () => {
+    const node = new Node();
+    const sinceMs = node.begin("no-answer");
+    node.refused = [refusal("own-firewall", sinceMs), refusal("no-route", sinceMs, 2)];
+    expect((await node.run(15)).counters?.causes).toEqual([node.refused[0]]);
+  });
+
+  test.each([
+    ["counts its drops", { [TABLE]: "drop early_drop\n0 0" }, { [TABLE]: "drop early_drop\n1f 0" }],
+    ["shows only its size", { [MAX]: 1_000, [COUNT]: 10 }, { [COUNT]: 1_000 }],
+  ])("does not blame the firewall for a full connection table that %s", async (_, before, after) => {
+    const node = new Node();
+    Object.assign(node.files, before);
+    await node.run(60);
+    const sinceMs = node.begin("new-flows");
+    node.refused = [refusal("own-firewall", sinceMs), refusal("no-route", sinceMs)];
+    Object.assign(node.files, after);
+    for (const seconds of [5, 60])
+      expect((await node.run(seconds)).counters?.causes.map(({ counter }) => counter)).toEqual([
+        "no-route",
+        expect.stringMatching(/^conntrack/),
+      ]);
+  });
+
+  test.each([
+    ["EADDRNOTAVAIL", "ports"],
+    ["EADDRINUSE", "ports"],
+    ["EMFILE", "process-descriptors"],
+    ["ENFILE", "host-descriptors"],
+    ["EINVAL", undefined],
+  ])("takes %s for a shortage of %s, until a minute after the last one", async (code, resource) => {
+    const node = new Node();
+    await node.run(10);
+    node.socketError = code;
+    expect((await node.run(45)).shortage?.resource).toBe(resource);
+    node.socketError = undefined;
+    expect((await node.run(50)).shortage?.resource).toBe(resource);
+    expect((await node.run(20)).shortage).toBeUndefined();
+  });
+
+  test("takes one failure to open a socket for no shortage", async () => {
+    const node = new Node();
+    node.socketError = "EMFILE";
+    await node.run(5);
+    node.socketError = undefined;
+    expect((await node.run(20)).shortage).toBeUndefined();
   });
 });
 

@@ -70,6 +70,15 @@ describe("UdpSocket with the kernel's timestamps", () => {
     expect(socket.send(PACKET, b.socket.endpoint)).toEqual(expect.any(BigInt));
   });
 
+  linuxTest("reports the error of a refused send, as a socket without timestamps does", async () => {
+    const plain = await UdpSocket.open({ address: "127.0.0.1", port: 0, onMessage: () => {} });
+    const codes: string[] = [];
+    for (const socket of [(await open("127.0.0.1")).socket, plain])
+      for (const bytes of [PACKET, Buffer.alloc(70_000)])
+        socket.send(bytes, plain.endpoint, (code) => codes.push(code));
+    await eventually(() => expect(codes).toEqual(["EMSGSIZE", "EMSGSIZE"])).finally(() => plain.close());
+  });
+
   linuxTest("lets no other socket bind its port", async () => {
     const { address, port } = (await open("127.0.0.1")).socket.endpoint;
     await expect(open(address, port)).rejects.toMatchObject({ code: "EADDRINUSE", syscall: "bind" });
