@@ -52,6 +52,19 @@ const onePath = (paths: number, percent: number) =>
     const hash = Math.imul(sourcePort + 65_536 * (from * 131 + to), 0x9e3779b1) >>> 16;
     return hash % paths === 0 && random() * 100 < percent;
   });
+/** Drops `percent` of the packets to the faulty host whose flow has had no reply yet, as a nearly full table does. */
+export const someNewFlows =
+  (percent: number): GrayFault["make"] =>
+  (network, site) => {
+    const answeredPorts = new Map<number, number[]>();
+    return dropped(({ isNewFlow, from, to, sourcePort }, { random }) => {
+      const ports = answeredPorts.get(from) ?? [];
+      if (!isNewFlow || to !== FAULTY_HOST || ports.includes(sourcePort)) return false;
+      if (random() * 100 < percent) return true;
+      answeredPorts.set(from, [...ports.slice(-200), sourcePort]);
+      return false;
+    })(network, site);
+  };
 /** Drops all packets for `deadS` out of every `everyS` seconds. Resolves after the second interruption. */
 const flapping =
   (deadS: number, everyS: number): GrayFault["make"] =>
@@ -136,6 +149,7 @@ export const GRAY_FAULTS: readonly GrayFault[] = [
   },
   defineFault("a host freezes for 20 s", ["host-stalled", "host", "degraded", 60], frozen(20)),
   defineFault("a sidecar gets 40 % of each 100 ms", ["host-stalled", "host", "degraded", 60], starved(0.4)),
+  defineFault("a host drops 30 % of its new flows", ["new-flows", "host", "bad", 180], someNewFlows(30)),
 ];
 
 /** These faults have the same kinds as GRAY_FAULTS, but other magnitudes and locations. */
@@ -158,6 +172,7 @@ export const OTHER_FAULTS: readonly GrayFault[] = [
     dropped(({ protocol, to }) => protocol === "probe" && to === FAULTY_HOST),
   ),
   defineFault("a sidecar gets 25 % of each 100 ms", ["host-stalled", "host", "degraded", 90], starved(0.25)),
+  defineFault("a host drops 55 % of its new flows", ["new-flows", "host", "bad", 90], someNewFlows(55)),
 ];
 
 export interface Outcome {

@@ -144,7 +144,8 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     explainedBy: DEAD_LINK,
     basicKind: "loss",
     words: words("drops new connections", "drop new connections", "dropped new connections", "no new flows"),
-    figuresText: () => "existing flows work, but new ones fail",
+    figuresText: ({ shareRatio }) =>
+      `existing flows work, but ${shareRatio === undefined ? "" : `${percentText(shareRatio)} of the `}new ones fail`,
     cure: newFlowsCure,
   },
   "host-stalled": {

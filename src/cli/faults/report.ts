@@ -50,7 +50,7 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
   "no-answer": { seen: "No UDP test packet gets a reply." },
   "probe-port": { seen: "No UDP test packet gets a reply.", ruledOut: "An outage of the node: it accepts TCP." },
   "new-flows": {
-    seen: "Traffic from new source ports does not get through.",
+    seen: "The first packets from new source ports are lost.",
     ruledOut: "A broken link: established flows still work.",
   },
   loss: {

@@ -130,14 +130,20 @@ export function scanRefusalText(given: string, report: SidecarReport): string {
 }
 
 function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
-  const { sent, lost, newFlows, answeredNewFlows, blocksNewFlows, rttUs } = figures;
+  const { sent, lost, newFlows, answeredNewFlows, blocksNewFlows, newFlowLossRatio, rttUs } = figures;
   if (lost === sent) return evaluateUnansweredScan(host, figures);
   const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
   const size = packetSizeCheck(host, figures);
   if (blocksNewFlows || answeredNewFlows === 0) {
     const rest = untested("new flows fail");
-    const message = `the existing flow works, but ${answeredNewFlows ? `only ${answeredNewFlows}` : "none"} of ${newFlows} new flows got a reply`;
-    const flags = figures.tcp === "connected" ? { newTcpPasses: true as const } : tcpFlags(figures);
+    const message =
+      newFlowLossRatio === undefined
+        ? `the existing flow works, but ${answeredNewFlows ? `only ${answeredNewFlows}` : "none"} of ${newFlows} new flows got a reply`
+        : KINDS["new-flows"].figuresText({ lossRatio: 0, shareRatio: newFlowLossRatio });
+    const flags =
+      figures.tcp === "connected" && newFlowLossRatio === undefined
+        ? { newTcpPasses: true as const }
+        : tcpFlags(figures);
     const flows = blocksNewFlows
       ? failed(message, linkFaultAdvice("new-flows", host, flags))
       : untested(TOO_FEW_PROBES_TEXT);

@@ -4,7 +4,7 @@
  *
  *   loss           Small probes, both regular and of the scan, are lost (loss.ts).
  *   bad paths      Flows that lost a probe lose more on a retry than other flows. Switches choose paths by the ports.
- *   new flows      The first probes of flows are lost, while the regular probes pass.
+ *   new flows      The first probes of flows are lost, while flows with a reply lose nothing (new-flows.ts).
  *   large packets  Large probes are lost more often than small ones (packet-sizes.ts).
  *   TCP            Handshakes fail, while probes pass.
  */
@@ -29,6 +29,7 @@ import {
 } from "../../../beacon/diagnosis/detect/loss-window.js";
 import type { FaultCode, LinkFault } from "../../../beacon/records/record.js";
 import { Comparison } from "./comparison.js";
+import { type FlowHistory, NewFlows } from "./new-flows.js";
 import { PacketSizes } from "./packet-sizes.js";
 import { PeerStalls } from "./peer-stalls.js";
 import { RateLimitGuard } from "./rate-limit-guard.js";
@@ -38,6 +39,8 @@ import type { Handshake } from "./scan-network.js";
 export interface SmallProbe {
   /** A flow of the scan has a `first` probe and some `later` ones. A `retry` uses a flow that has lost a probe. */
   kind: "regular" | "first" | "later" | "retry";
+  /** The default is `answered`, as for the regular probes. */
+  history?: FlowHistory;
   isLost: boolean;
   /** The probe was sent at this time, in Unix milliseconds. */
   atMs: number;
@@ -72,6 +75,10 @@ const MAX_EXAMINED_LOSS_RATIO = 0.15;
 const SLOW_TO_END_LOSS_RATIO = 0.03;
 /** The fault `new-flows` needs this many failed flows in a row, and ends after the second number has passed. */
 const NEW_FLOWS = { failedToBegin: 24, passedToEnd: 3, failedForDoubt: 2 };
+/** If only a share of the flows fails, a run of passing ones that is this unlikely ends the doubt, or the fault. */
+const PASSING_RUN_CHANCE = { doubt: 0.01, end: 1e-6 };
+/** The first number is worth an examination. No rate limit that the scan has tripped explains the second. */
+const FLOWS_LOST_AT_REST = { sign: 2, confirmed: 3 };
 const BLOCKED_HANDSHAKES_FOR_FAULT = 8;
 /** With more loss, that many handshakes can fail by chance. */
 const MAX_LOSS_RATIO_FOR_TCP_FAULT = 0.2;
@@ -87,6 +94,7 @@ export class LinkEstimator {
   /** Every fault that `judge` has ever returned. */
   readonly found = new Set<FaultCode>();
   readonly sizes = new PacketSizes();
+  readonly newFlows = new NewFlows();
   readonly guard = new RateLimitGuard();
   readonly peerStalls = new PeerStalls();
   /** The result of the last `judge`. */
@@ -154,10 +162,13 @@ export class LinkEstimator {
   get doubt(): "hint" | "sign" | undefined {
     if (this.isSilent) return undefined;
     const { flows } = this.#runs;
-    if (this.has("new-flows")) return flows.passed > 0 ? "sign" : undefined;
+    // A partial failure ends at the slow pace, because a rate limit would prolong it at the fast one.
+    if (this.has("new-flows")) return flows.passed > 0 && this.#failingShareRatio === undefined ? "sign" : undefined;
     const isSign =
       flows.failed >= NEW_FLOWS.failedForDoubt ||
       this.isTcpInDoubt ||
+      (this.newFlows.lossesAtRest >= FLOWS_LOST_AT_REST.sign &&
+        this.#chanceOfPassingFlows >= PASSING_RUN_CHANCE.doubt) ||
       (this.isRegularFlowDown ? !this.#hasBadPaths : this.sizes.isInDoubt) ||
       (this.#hasBadPaths ? this.#arePathsChanging : this.#arePathsInDoubt || this.#isLossChanging) ||
       this.#suspicion >= SUSPICION.sign;
@@ -271,13 +282,20 @@ export class LinkEstimator {
   }
 
   #count(probe: SmallProbe): void {
-    const { kind, isLost, isFast, isControl, atMs } = probe;
+    const { kind, history = "answered", isLost, isFast, isControl, atMs } = probe;
     const [isRegular, isRetry] = [kind === "regular", kind === "retry"];
     const isOutage = isRegular && this.isRegularFlowDown;
     const isKnownToLose =
       this.#hasBadPaths || this.has("loss", "slight-loss") || this.counts.lost > MIN_LOSSES_FOR_FAULT;
-    if (!isOutage && this.guard.add({ isLost, isFast, isRetry, atMs }, isKnownToLose)) {
+    const isPartial = this.#failingShareRatio !== undefined;
+    // The loss of such a probe is the known fault, and neither a loss of the link nor a rate limit.
+    const isExplained = isPartial && (history === "fresh" || history === "unanswered");
+    if (!isOutage && !this.#hasBadPaths) this.newFlows.add({ history, isLost, isFast, atMs }, isPartial);
+    if (history === "fresh" && isLost && !isFast && this.newFlows.lossesAtRest >= FLOWS_LOST_AT_REST.confirmed)
+      this.guard.confirm(atMs);
+    if (!isOutage && !isExplained && this.guard.add({ isLost, isFast, isRetry, atMs }, isKnownToLose)) {
       this.counts.clear();
+      if (!isPartial) this.newFlows.clear();
       this.calm();
     }
     if (!isRegular) this.#scanProbes.sinceSuspicion = this.#suspicion > 0 ? this.#scanProbes.sinceSuspicion + 1 : 0;
@@ -290,7 +308,7 @@ export class LinkEstimator {
     if (!isLost && kind === "first") this.passed.flows += 1;
     if (!isLost && kind === "first" && this.isRegularFlowDown) this.#flowsPassedSinceRegularReply += 1;
     // The regular probes take one path, which says nothing about a link whose paths differ.
-    if (isRegular && this.#hasBadPaths) return;
+    if ((isRegular && this.#hasBadPaths) || isExplained) return;
     const losses = this.#streams[isRegular ? "regular" : "scan"].add(isLost, atMs);
     const drift = Math.max(2 * this.#usualRatio(1), MIN_SUSPICION_DRIFT[isFast ? "fast" : "slow"]);
     const isKnown = this.has("loss", "slight-loss") || this.#hasBadPaths;
@@ -302,6 +320,18 @@ export class LinkEstimator {
     const { sent, lost } = this.usual;
     if (sent < MIN_PROBES_FOR_USUAL_LOSS) return MAX_USUAL_LOSS_RATIO;
     return Math.min(MAX_USUAL_LOSS_RATIO, Math.max(0, lost - deviations * Math.sqrt(lost)) / Math.max(1, sent));
+  }
+
+  /** Undefined unless the link has the fault `new-flows`, and some new flows pass. */
+  get #failingShareRatio(): number | undefined {
+    return this.faults.find(({ what }) => what === "new-flows")?.shareRatio;
+  }
+
+  /** The probability that the newest flows would all have passed during the fault `new-flows`. */
+  get #chanceOfPassingFlows(): number {
+    const hasFault = this.has("new-flows");
+    const shareRatio = hasFault ? (this.#failingShareRatio ?? 1) : this.newFlows.shareRatio;
+    return (1 - shareRatio) ** this.#runs.flows.passed;
   }
 
   get #hasBadPaths(): boolean {
@@ -330,10 +360,25 @@ export class LinkEstimator {
 
   #judgeNewFlows(): (LinkFault | undefined)[] | undefined {
     const { failed, passed, sinceMs } = this.#runs.flows;
-    const isFound = this.has("new-flows")
-      ? passed < NEW_FLOWS.passedToEnd
-      : failed >= NEW_FLOWS.failedToBegin && !this.isRegularFlowDown && !this.guard.isPaused;
-    return isFound ? [{ what: "new-flows", sinceMs }] : undefined;
+    const { newFlows } = this;
+    const [hadFault, wasPartial] = [this.has("new-flows"), this.#failingShareRatio !== undefined];
+    const hasEnded = passed >= NEW_FLOWS.passedToEnd && this.#chanceOfPassingFlows < PASSING_RUN_CHANCE.end;
+    if ((hadFault && hasEnded) || this.#hasBadPaths) newFlows.clear();
+    const canBegin = !this.isRegularFlowDown && !this.guard.isPaused;
+    const isPartial = wasPartial
+      ? !newFlows.isRefuted
+      : canBegin &&
+        newFlows.isProven &&
+        !this.#arePathsInDoubt &&
+        this.#chanceOfPassingFlows >= PASSING_RUN_CHANCE.doubt;
+    if (isPartial && !wasPartial) {
+      this.counts.clear();
+      this.calm();
+    }
+    if (isPartial)
+      return [{ what: "new-flows", sinceMs: newFlows.sinceMs ?? sinceMs, shareRatio: newFlows.shareRatio }];
+    const isTotal = hadFault && !wasPartial ? !hasEnded : canBegin && failed >= NEW_FLOWS.failedToBegin;
+    return isTotal ? [{ what: "new-flows", sinceMs }] : undefined;
   }
 
   #judgePaths(): LinkFault | undefined {
@@ -366,6 +411,7 @@ export class LinkEstimator {
       this.guard.isPaused ||
       counts.trend === "falling" ||
       this.areNewFlowsFailing ||
+      (canExamine && this.newFlows.isSuspected) ||
       (before === undefined && canExamine && arePathsOpen && this.#suspicion > 0);
     return !isEarly ? fault : before?.what === "slight-loss" ? before : undefined;
   }

@@ -9,6 +9,7 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { TcpResult } from "../../self/tcp-test.js";
 import { LinkEstimator, type SmallProbe } from "./link-estimator.js";
+import type { FlowHistory } from "./new-flows.js";
 import type { Handshake, ScanFlow, ScanNetwork, ScanProbe, ScanTarget } from "./scan-network.js";
 
 export interface LinkScanDeps {
@@ -102,8 +103,9 @@ export class LinkScan {
     const { estimator, tcpFailure } = this;
     if (tcpFailure === undefined && !estimator.has("new-flows")) return estimator.faults;
     return estimator.faults.map((fault) => {
+      // If only a share of the flows fails, most handshakes pass too.
       if (tcpFailure === undefined)
-        return fault.what === "new-flows" && this.#connectedAtMs > fault.sinceMs
+        return fault.what === "new-flows" && fault.shareRatio === undefined && this.#connectedAtMs > fault.sinceMs
           ? { ...fault, newTcpPasses: true }
           : fault;
       if (tcpFailure === "stalled") return fault.what === "tcp" ? { ...fault, isStalled: true } : fault;
@@ -146,7 +148,7 @@ export class LinkScan {
     const yields = isStarving && random() < 0.75;
     const bytes = estimator.isRegularFlowDown || yields ? undefined : estimator.sizes.next(random());
     if (bytes !== undefined) return this.#probeSize(bytes);
-    if (this.#suspect !== undefined && this.#isRetrying && random() < (estimator.guard.isPaused ? 0.9 : 0.5))
+    if (this.#suspect !== undefined && this.#isRetrying && random() < this.#retryShare)
       return this.#probe(this.#suspect, "retry", isFast);
     return mayOpen ? this.#openFlow(isFast) : this.#probe(this.#current as OpenFlow, "later", isFast);
   }
@@ -163,6 +165,13 @@ export class LinkScan {
     const { retries, lostRetries } = this.#suspect;
     if (retries < RETRIES_PER_SUSPECT || estimator.has("dead-paths", "lossy-paths")) return true;
     return lostRetries > 0 && estimator.arePathsSuspect;
+  }
+
+  /** A pause needs the probes that are likeliest to be lost. If only new flows are, a flow with a reply has none. */
+  get #retryShare(): number {
+    const { guard, newFlows } = this.estimator;
+    if (!guard.isPaused) return 0.5;
+    return newFlows.lossesAtRest > 0 && this.#suspect?.fates.has(true) === true ? 0 : 0.9;
   }
 
   async #handshake(to: NonNullable<ScanTarget["gossip"]>): Promise<void> {
@@ -211,8 +220,8 @@ export class LinkScan {
     await (this.#counted = this.#counted.then(async () => {
       const hasReply = await reply;
       open.pending -= 1;
+      if (hasReply !== undefined) this.estimator.add({ isLost: !hasReply, history: historyOf(open), ...probe });
       if (hasReply !== undefined) open.fates.add(hasReply);
-      if (hasReply !== undefined) this.estimator.add({ isLost: !hasReply, ...probe });
       if (hasReply === false && kind === "retry") open.lostRetries += 1;
       else if (hasReply === false) this.#considerAsSuspect(open);
       this.#closeUnusedFlows();
@@ -261,4 +270,9 @@ export class LinkScan {
     const oldest = others.filter((one) => one.passes === passes).at(-MAX_TRACED_PORTS);
     this.ports = [...others.filter((one) => one !== oldest), { port, passes, atMs }];
   }
+}
+
+function historyOf({ fates }: OpenFlow): FlowHistory {
+  if (fates.has(true)) return fates.has(false) ? "recovered" : "answered";
+  return fates.has(false) ? "unanswered" : "fresh";
 }

@@ -24,8 +24,9 @@ export interface ScanFigures {
   rttUs?: number;
   /** Whether the loss is too high to be chance on a good link. */
   isLossy: boolean;
-  /** Whether only the flow of the regular probes passes. */
+  /** Whether new flows fail while the flow of the regular probes passes. If only a share of them fails, it is given. */
   blocksNewFlows: boolean;
+  newFlowLossRatio?: number;
   /** The share of the flows that take a bad path, and their loss. Absent if all flows lose about the same. */
   badPaths?: { shareRatio: number; lossRatio: number };
   /**
@@ -113,6 +114,7 @@ function judge({ estimator, tcp, tcpFailure, ports }: LinkScan, counts: ReturnTy
     // The estimator's own counts can begin anew during a scan, so the loss is judged from all probes.
     isLossy: judgeLoss(counts, { sent: 0, lost: 0 }) === "loss",
     blocksNewFlows,
+    newFlowLossRatio: faults.find(({ what }) => what === "new-flows")?.shareRatio,
     badPaths: paths && { shareRatio: paths.shareRatio ?? 0, lossRatio: paths.lossRatio ?? 0 },
     ...largePacketFigures(estimator.sizes),
     tcp: tcp === "blocked" && !isTcpBlocked ? "unknown" : tcp,

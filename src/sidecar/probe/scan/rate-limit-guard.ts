@@ -10,7 +10,7 @@
 const BURST_LOSSES = { first: 3, known: 5 };
 const BURST_PROBES = 25;
 /** Other sidecars can trip the same limit for some seconds. The test ignores this time after each loss that it sees. */
-const SETTLING_MS = 5_000;
+export const SETTLING_MS = 5_000;
 /**
  * The pause is a sequential probability ratio test of 6 % loss against 0.5 %. Two losses among 35 probes confirm the
  * loss, and 70 replies in a row refute it.
@@ -71,6 +71,14 @@ export class RateLimitGuard {
     this.#losses = left;
   }
 
+  /** Notes that the slow pace has the loss too, which ends a pause and prevents the next one for a while. */
+  confirm(atMs: number): void {
+    this.#pause = undefined;
+    this.#losses = [];
+    this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;
+    this.#fastProbesToClearStrike = 0;
+  }
+
   /** Notes that the fast pace seems to have caused loss or silence. */
   strike(atMs: number): void {
     const isSecond = this.#fastProbesToClearStrike > 0;
@@ -88,14 +96,13 @@ export class RateLimitGuard {
     pause.score += isLost ? SCORE.perLoss : SCORE.perReply;
     if (isLost) pause.countsFromMs = atMs + SETTLING_MS;
     if (pause.score > SCORE.refuted && pause.score < SCORE.confirmed) return false;
+    if (pause.score > 0) {
+      this.confirm(atMs);
+      return false;
+    }
     this.#pause = undefined;
     this.#losses = [];
-    if (pause.score < 0) {
-      if (pause.wasFast) this.#strikeUnlessExcused(atMs);
-      return true;
-    }
-    this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;
-    this.#fastProbesToClearStrike = 0;
-    return false;
+    if (pause.wasFast) this.#strikeUnlessExcused(atMs);
+    return true;
   }
 }
