@@ -353,6 +353,16 @@ export const LONG_SUITES = [
     tests: long("causes", "reach"),
   },
   {
+    name: "host-causes",
+    purpose:
+      "Tests a rule in the OUTPUT chain, a blackhole route, a node without free ports, one that drops 40 % of new flows, " +
+      "and a download that fills the link between two zones.",
+    needs: ["root"],
+    minutes: 5,
+    alone: true,
+    tests: long("host-causes"),
+  },
+  {
     name: "scans",
     purpose: "Tests scans behind the kernel's rate limits, and beside sidecars of the last release.",
     needs: ["root"],

@@ -80,11 +80,11 @@ export function blockGossip(crossing: Crossing): Promise<void> {
 }
 
 /** Imitates a full connection table, because the real limit is shared by the whole machine. */
-export async function refuseNewFlows(host: Host): Promise<void> {
+export async function refuseNewFlows(host: Host, share = 1): Promise<void> {
   await addRule(host, "ct state established accept");
   // Connection tracking starts with the first such rule, and needs time to see each existing flow in both directions.
   await sleep(5_000);
-  await addRule(host, "ct state new drop");
+  await addRule(host, `ct state new ${chance(share)} drop`);
 }
 
 /**

@@ -119,9 +119,18 @@ export class Namespace {
   }
 
   /** Limits the incoming rate at the bridge port, which queues packets for at most `queueMs`. */
-  async limitIncoming(bitsPerSecond: number, queueMs: number): Promise<void> {
+  limitIncoming(bitsPerSecond: number, queueMs: number): Promise<void> {
+    return this.#limitInHub(this.port, bitsPerSecond, queueMs);
+  }
+
+  /** Does the same for all traffic into the zone that `formZone` has formed around this namespace. */
+  limitZoneIncoming(bitsPerSecond: number, queueMs: number): Promise<void> {
+    return this.#limitInHub(`out-${this.port}`, bitsPerSecond, queueMs);
+  }
+
+  async #limitInHub(device: string, bitsPerSecond: number, queueMs: number): Promise<void> {
     const limit = ["tbf", "rate", `${bitsPerSecond}bit`, "burst", "16kb", "latency", `${queueMs}ms`];
-    await execIn(this.hub, ["tc", "qdisc", "replace", "dev", this.port, "root", ...limit], this.folder);
+    await execIn(this.hub, ["tc", "qdisc", "replace", "dev", device, "root", ...limit], this.folder);
   }
 
   /** Limits the outgoing rate with `tc tbf`. Passing null removes the limit. */
