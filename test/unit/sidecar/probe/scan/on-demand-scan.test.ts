@@ -138,6 +138,17 @@ describe("scanNow", () => {
     expect(document.result).toBe(marks.includes("FAIL") ? "failed" : marks.includes("--") ? "incomplete" : "passed");
   });
 
+  test("names a share of dropped new flows, and does not blame the probe port", async () => {
+    const answered = new Set([0]);
+    const drops: Link["drops"] = ({ flow }, random) => {
+      if (random() >= 0.35) answered.add(flow);
+      return !answered.has(flow);
+    };
+    const { document, text } = await scan({ drops });
+    expect(document.checks.filter(({ status }) => status === "failed")).toMatchObject([{ test: "new-flows" }]);
+    expect(text).toMatch(/existing flows work, but [2-4]\d % of the new ones fail[^]*nf_conntrack_max/);
+  });
+
   test.each([0.3, 0.6])("names a loss of %d of the large packets with its share", async (share) => {
     const { document, text } = await scan({ drops: ({ bytes }, random) => bytes > 1_000 && random() < share });
     expect(document.checks.filter(({ status }) => status !== "passed")).toMatchObject([{ test: "large-packets" }]);
