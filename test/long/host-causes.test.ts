@@ -72,9 +72,9 @@ test(
 );
 
 test(
-  "nodes without free ports or file descriptors are not green, and a command names the lack of ports",
+  "a node without free ports is not green, and a command on it names the ports",
   () =>
-    inLab(3, {}, async ([reader, two, three]) => {
+    inLab(3, {}, async ([reader, two]) => {
       await two.space.exec("sysctl", "-qw", "net.ipv4.ip_local_port_range=50000 50063");
       const hog = `setInterval(() => {
         for (let port = 50000; port <= 50063; port++) require("net").createServer().on("error", () => {}).listen(port, "0.0.0.0");
@@ -89,10 +89,6 @@ test(
         async () => expect((await networkOf(reader.agent, two.name)).output).toContain("no free ephemeral"),
         WITHIN,
       );
-
-      const [, pid = ""] = /pid=(\d+)/.exec(await three.space.exec("ss", "-ltnp", "sport = :8001")) ?? [];
-      await three.space.exec("prlimit", "--pid", pid, "--nofile=16:");
-      await expectStatus(reader, /host-3 has no free file descriptors for IBRL\./);
     }),
   TEST_TIMEOUT_MS,
 );

@@ -3,10 +3,10 @@
  * include link-layer headers, and cover this process's network namespace.
  */
 import { readFile } from "node:fs/promises";
-import { networkInterfaces } from "node:os";
 import type { InterfaceCounters } from "../../runtime/telemetry/metrics/host.js";
 import { errorMessage } from "../../runtime/error-message.js";
 import { measured, type Reading, unmeasured } from "./reading.js";
+import { LINUX } from "./counters/counter-reader.js";
 
 const PROC_NET_DEV = "/proc/net/dev";
 /** Loopback traffic is left out, because it uses no network bandwidth. */
@@ -44,7 +44,7 @@ export async function readInterfaces(path = PROC_NET_DEV): Promise<Reading<Inter
 }
 
 export function interfaceNameOf(address: string): string | undefined {
-  return Object.entries(networkInterfaces()).find(([, addresses = []]) =>
+  return Object.entries(LINUX.interfaces()).find(([, addresses = []]) =>
     addresses.some((each) => each.address === address),
   )?.[0];
 }

@@ -41,7 +41,7 @@ export const LINUX: HostKernel = {
     try {
       return networkInterfaces();
     } catch {
-      return {}; // A sandbox can forbid netlink.
+      return {}; // A sandbox can forbid netlink, and a host can be out of file descriptors.
     }
   },
   driverStatistics: (device) =>
