@@ -101,7 +101,7 @@ export const LOSS_TEXT = "A move loses an allocation's memory, files and running
 
 const DOUBT_TEXTS: Readonly<Record<Doubt, string>> = {
   "data-store": "it runs the image or the command of a database, a queue or a cache. A replacement would start empty.",
-  "data-directory": "it uses the allocation's data directory, which would be empty in a replacement.",
+  "data-directory": "it uses the allocation's directory or a database file, which would be empty in a replacement.",
   "alloc-index": "it uses NOMAD_ALLOC_INDEX, so each allocation may have its own role or data.",
   "large-disk": "it asks for more than the default ephemeral disk, and so probably keeps files.",
   "long-kill-timeout": "its kill_timeout is above a minute, so it probably does long work.",

@@ -23,8 +23,10 @@ const DOUBTS = [
 
 const DEFAULT_DISK_MB = 300;
 const MAX_KILL_TIMEOUT_NS = 60e9;
-/** Matches `alloc/data`, and `data` below NOMAD_ALLOC_DIR as Nomad, a shell or a template writes it. */
-const DATA_DIRECTORY = /(?:\balloc|NOMAD_ALLOC_DIR\W{0,8})\/data(?![\w.-])|%s\/data\W+env\W+NOMAD_ALLOC_DIR/;
+/** Matches the allocation's directory as Nomad, a shell or a template writes it, unless a log, a socket or `tmp` follows. */
+const ALLOCATION_DIRECTORY = /(?:NOMAD_ALLOC_DIR|\balloc(?=\/))(?!\W{0,8}(?:\/(?:logs|tmp)\b|\/[\w./-]*\.sock\b))/;
+/** Matches the file of an embedded database in any directory, but not a host such as `//primary.db`. */
+const DATABASE_FILE = /\.sqlite3?\b|\bsqlite3?:|(?<!\/)\/[\w-]+\.db(?![\w.-])/;
 
 /** The words by which the images and programs of databases, queues and caches are known. */
 const STORES = new Set(
@@ -70,7 +72,7 @@ export function doubtAbout(document: json.JsonObject, job: json.JsonObject): Dou
   const text = JSON.stringify([document, job["Meta"]]);
   const holds: Record<Doubt, boolean> = {
     "data-store": tasks.some(runsStore),
-    "data-directory": DATA_DIRECTORY.test(text),
+    "data-directory": ALLOCATION_DIRECTORY.test(text) || DATABASE_FILE.test(text),
     "alloc-index": text.includes("NOMAD_ALLOC_INDEX"),
     "large-disk": group.diskMb > DEFAULT_DISK_MB,
     "long-kill-timeout": tasks.some(({ killTimeoutNs }) => killTimeoutNs > MAX_KILL_TIMEOUT_NS),

@@ -43,7 +43,7 @@ const REASON_WORDS: ReadonlyMap<string, string> = new Map(
     "no-check": "no health check",
     "no-web-check": "no HTTP or gRPC check",
     "data-store": "database, queue or cache",
-    "data-directory": "uses alloc/data",
+    "data-directory": "keeps files",
     "alloc-index": "uses NOMAD_ALLOC_INDEX",
     "long-kill-timeout": "long kill_timeout",
     "unpinned-image": "no fixed image tag",

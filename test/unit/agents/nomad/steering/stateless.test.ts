@@ -33,8 +33,18 @@ describe("doubtAbout", () => {
     ['{{ printf "%s/data" (env "NOMAD_ALLOC_DIR") }}', "data-directory"],
     ["../alloc/data:/var/lib/app", "data-directory"],
     ["/alloc/data", "data-directory"],
+    ["--database ${NOMAD_ALLOC_DIR}/ledger", "data-directory"],
+    ["cd $NOMAD_ALLOC_DIR", "data-directory"],
+    ["/alloc/uploads", "data-directory"],
+    ["--log ${NOMAD_ALLOC_DIR}/logs/a.log --out ${NOMAD_ALLOC_DIR}/logstash", "data-directory"],
+    ["local/orders.sqlite3", "data-directory"],
+    ["sqlite:///orders", "data-directory"],
+    ["${NOMAD_TASK_DIR}/state.db", "data-directory"],
     ["${NOMAD_ALLOC_DIR}/logs", undefined],
-    ["/alloc/database.yml /alloc/data.json /jemalloc/data", undefined],
+    ['{{ env "NOMAD_ALLOC_DIR" }}/tmp/cache', undefined],
+    ["unix:/alloc/run/app.sock", undefined],
+    ["/jemalloc/data local/app.conf", undefined],
+    ["postgres://primary.db/shop http://orders.db.service.consul", undefined],
   ])("the text %s gives %s, in an argument, a variable or a template", (text, doubt) => {
     const tasks = [{ Config: { args: [text] } }, { Env: { DIR: text } }, templated(text)];
     expect(tasks.map(doubtOfTask)).toEqual([doubt, doubt, doubt]);
