@@ -26,7 +26,7 @@ export function templateLines({ survey, selection, controllers }: Plan): string[
       ({ templates }) => templates.watchesBeacons,
       (jobs) =>
         `A template of ${jobs} looks up all services. Unless it filters them first, it also watches the sidecars, ` +
-        "so an update of IBRL or heavy packet loss can delay its changes by up to four minutes. " +
+        "so the start of the sidecars, their update or heavy packet loss can delay its changes by up to four minutes. " +
         `To prevent that, begin its loop with \`${SKIPPING_LOOP}\`, and close it with a second \`{{ end }}\`.`,
     ),
     ...lineFor(
