@@ -66,10 +66,10 @@ export function rebalancingNote({ job, group }: GroupRanking, leadersReason: str
 
 /** Returns undefined if selecting the job would be enough to even the group out. */
 export function reasonToStayUneven({ rebalancing }: RankedGroup): Reason | undefined {
-  const { isTurnedOff, skipped, obstacle, obstacleCode: code = "job-file" } = rebalancing ?? {};
+  const { isTurnedOff, skipped, doubt, obstacle, obstacleCode: code = "job-file" } = rebalancing ?? {};
   const turnedOff = "Rebalancing is turned off for the group, by a key in its meta or by --rebalance-except.";
   if (isTurnedOff) return { code: "turned-off", text: turnedOff };
-  return skipped ?? (obstacle === undefined ? undefined : { code, text: `IBRL would not move the group. ${obstacle}` });
+  return skipped ?? (obstacle === undefined ? doubt : { code, text: `IBRL would not move the group. ${obstacle}` });
 }
 
 export function selectionAdvice(job: string): string {

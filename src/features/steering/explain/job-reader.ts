@@ -279,13 +279,17 @@ function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObst
   const { hasRebalanceKey } = group;
   const selection = isIbrlJob(job) ? "ibrl-job" : group.selection;
   const isAsked = hasRebalanceKey || selection === "selected" || selection === "excepted";
-  const text = isAsked ? undefined : skipText(selection, job);
+  const reasonFor = (code: string | undefined) => {
+    const text = isAsked || code === undefined ? undefined : skipText(code, job);
+    return code === undefined || text === undefined ? undefined : { code, text };
+  };
   return {
     hasKey: hasRebalanceKey,
     isTurnedOff: isAsked && !hasMoveMode(group),
     ...omitUndefined({
       mode: rebalanceModeOf(group),
-      skipped: text === undefined ? undefined : { code: selection, text },
+      skipped: reasonFor(selection),
+      doubt: reasonFor(selection === "unmatched" ? group.doubt : undefined),
       obstacle: obstacle && stayText(obstacle, Date.now()),
       obstacleCode: obstacle?.code,
     }),

@@ -53,6 +53,8 @@ const rebalancingFields = {
   isTurnedOff: optional(boolean),
   /** Why the selection skips the group, although it covers the job. */
   skipped: optional(object({ code: text, text })),
+  /** Why a selection of its namespace would skip the group. */
+  doubt: optional(object({ code: text, text })),
   /** What keeps the group from being rebalanced, whether or not it has opted in. */
   obstacle: optional(string),
   obstacleCode: optional(text),

@@ -156,6 +156,11 @@ test("explainJob says which ranks are borrowed, and that nothing moves for them"
   );
 });
 
+const WEB_SERVICE = {
+  ShutdownDelay: 20e9,
+  Services: [{ Name: "site", Provider: "consul", Checks: [{ Type: "http" }] }],
+};
+
 describe("explainJob, if the ranks do not fit the group", () => {
   test("compares only the allowed nodes, names the constraint, and prints the fix", async () => {
     expect((await explained({ onNodes: [5, 5, 3], ...ON_WORKERS })).split("\n")).toEqual([
@@ -695,7 +700,13 @@ describe("a job with its own spread and no policy", () => {
   test.each<Partial<Setting> & { says: string }>([
     {
       job: { Meta: {} },
+      group: { ...group, ...WEB_SERVICE },
       says: `${what} To let IBRL even the group out, add default/api to --rebalance`,
+    },
+    {
+      job: { Meta: {} },
+      group: { ...group, Meta: { shard: "${NOMAD_ALLOC_INDEX}" } },
+      says: `${what} --rebalance skips the group, because it uses NOMAD_ALLOC_INDEX`,
     },
     { group: { ...group, Meta: { ibrl_rebalance: "false" } }, says: `${what} Rebalancing is turned off` },
     { job: { Meta: { ibrl_rebalance: "dry-run" } }, says: "Dry run: `hypercore cluster faults" },
@@ -876,7 +887,7 @@ describe("jobOverviewText", () => {
   const mixedJobs = (inputs: Partial<Setting> = {}) =>
     Promise.all([
       named("api", { onNodes: [3, 1, 2], group: SPREAD, ...inputs }),
-      named("blog", { onNodes: [1, 1, 2], group: ZONE_SPREAD, job: { Meta: {} }, ...inputs }),
+      named("blog", { onNodes: [1, 1, 2], group: { ...ZONE_SPREAD, ...WEB_SERVICE }, job: { Meta: {} }, ...inputs }),
       named("cron", { onNodes: [1], group: { ...ZONE_SPREAD, Count: 1 }, job: { Meta: {} }, ...inputs }),
       named("docs", { onNodes: [1, 3, 4], group: withVolume("pages"), job: KEYED, ...inputs }),
       named("mail", { onNodes: [1, 1, 2], group: withVolume("spool"), job: KEYED, ...inputs }, "ops"),
@@ -940,13 +951,15 @@ describe("jobOverviewText", () => {
   test("before an install, advises selecting only the jobs that would then move", async () => {
     const uneven = { onNodes: [1, 1, 2], group: ZONE_SPREAD, job: { Meta: {} }, nodes: [], isLeaderless: true };
     const jobs = await Promise.all([
-      named("blog", uneven),
+      named("blog", { ...uneven, group: { ...ZONE_SPREAD, ...WEB_SERVICE } }),
+      named("cache", { ...uneven, group: { ...ZONE_SPREAD, Tasks: [{ Name: "main", Config: { image: "redis:7" } }] } }),
       named("frozen", { ...uneven, job: { Meta: { ibrl_rebalance: "false" } } }),
       named("mail", { ...uneven, group: withVolume("spool"), job: KEYED }),
       named("queue", { ...uneven, group: withVolume("spool") }),
     ]);
     expect(jobOverviewText(jobs, PLAIN).match(/^uneven.*/gm)).toEqual([
       "uneven: blog",
+      "uneven, database, queue or cache: cache",
       "uneven, turned off: frozen",
       "uneven, local data: mail and queue",
     ]);
