@@ -11,7 +11,6 @@ import { ApiError } from "../../api/messages/api-error.js";
 import type { DeniedPart, ReaderTrust } from "./consul-reader.js";
 import type { ConsulConnection } from "../../agents/consul/connect.js";
 import { outageLines } from "../faults/outages.js";
-import { CommandError } from "../command/command-error.js";
 import { UsageError } from "../command/failure.js";
 import type { SourceFlags, TrustFlags } from "../command/flags/flags.js";
 import { warnIfTokenLeavesHost } from "../command/other-host.js";
@@ -56,16 +55,13 @@ export interface WanSource {
 
 /**
  * Reads the cluster once and prints any Consul outage to stderr, for commands whose own output does not show it.
- * Rejects like ClusterSource.read, and with CommandError while the sidecar is starting.
+ * Rejects like ClusterSource.read.
  */
 export async function readNodesAndOutages(
   source: ClusterSource,
   signal: AbortSignal = new AbortController().signal,
 ): Promise<Listing> {
   const listing = await source.read(signal, () => {});
-  // A starting sidecar of release 0.14 lists no nodes, and that must not pass for a cluster without any.
-  if (source.endpoint.kind === "sidecar" && listing.views.length === 0 && listing.silent.length === 0)
-    throw new CommandError("starting", "The sidecar is still starting. Try again in a few seconds.");
   for (const line of [...outageLines(listing.silent, Date.now()), ...(listing.warnings ?? [])])
     if (line !== "") printWarning(line);
   return listing;

@@ -78,7 +78,7 @@ export function createIncidents(
     if (isBlind() || self.problems.has("clock") || notifier?.isFailing) failedAtMs = nowMs;
     const hasFailed = nowMs - failedAtMs < FAILURE_MEMORY_MS;
     const hasFinding = hasFailed || nowMs - findingAtMs < FINDING_MEMORY_MS;
-    return { canNotify: notifier !== undefined, hasFailed, hasFinding, keepsRoster: true };
+    return { canNotify: notifier !== undefined, hasFailed, hasFinding };
   };
   // The lease reports a missing right to write, and the core reports every other problem with the token.
   const logResult = (dependency: string) => {

@@ -12,7 +12,7 @@ import type { SigningContext } from "../../sidecar/self/self.js";
 import { INCIDENTS_PREFIX, leaseDocument, leaseKey, type LeaseRecord, verifyLease } from "./store/documents.js";
 import type { IncidentKv } from "./store/incident-store.js";
 
-export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding" | "hasFailed" | "keepsRoster">;
+export type Offer = Pick<LeaseRecord, "canNotify" | "hasFinding" | "hasFailed">;
 
 export interface LeaseDeps {
   consul: Pick<IncidentKv, "kvGet" | "kvPut">;

@@ -154,7 +154,7 @@ const actionFields = {
   isDryRun: flag,
   /** The allocation that was moved. */
   allocationId: optional(text),
-  /** Only moves have the remaining fields, and a leader of release 0.14 drops them. */
+  /** Only moves have the remaining fields. Releases up to 0.14 did not store them. */
   namespace: optional(text),
   jobId: optional(text),
   group: optional(text),
@@ -176,7 +176,7 @@ const dryRunFields = {
   waiting: arrayOrEmpty(text),
 };
 
-/** Allocations with the same reason are stored as one entry. A reader of release 0.14 sees only the first of them. */
+/** Allocations with the same reason are stored as one entry. */
 const sharedStayFields = {
   allocationId: text,
   others: optional(arrayOrEmpty(text)),
@@ -190,7 +190,7 @@ const sharedStayFields = {
 /** Holds the state of the jobs that follow their ranks or are rebalanced. */
 export type Following = RecordOf<typeof followingFields>;
 const followingFields = {
-  /** A leader of release 0.14 drops this list, and keeps `attempts` and `rebalancing`, which have other shapes. */
+  /** Release 0.14 stored `attempts` and `rebalancing` instead. They have other shapes, and are ignored. */
   groupAttempts: optional(arrayOrEmpty(object(attemptFields))),
   /** Each entry tells `cluster explain` why an allocation has not moved to a better node. */
   stays: mapped(arrayOrEmpty(object(sharedStayFields)), (shared) =>
@@ -232,7 +232,7 @@ export interface Ledger {
   moves: readonly AllocationMove[];
   /** The leader last noticed a failed replacement at this time, in this job, after an urgent move. */
   lastFailure?: Failure | undefined;
-  /** The same after an optional move. A leader of release 0.14 drops it. */
+  /** The same after an optional move. */
   lastOptionalFailure?: Failure | undefined;
   /** The oldest comes first. A leader of release 0.15 drops this field and the next. */
   repairs?: readonly Repair[] | undefined;

@@ -38,7 +38,7 @@ export function rebalancingLines(
     (entry) => !preview.jobs.some((job) => matchesEntry(entry, job)),
   );
   const matched = preview.jobs.filter((job) => selectJob(selection, job) === "selected");
-  const selected = matched.filter(({ groups }) => groups.some(({ rebalancing }) => rebalancing?.mode !== undefined));
+  const selected = matched.filter(({ groups }) => groups.some(({ rebalancing }) => rebalancing.mode !== undefined));
   const count = pluralize(selected.length, "job");
   return [
     selection.include.length > 0 && `${count} ${selected.length === 1 ? "is" : "are"} selected. No job is changed.`,
@@ -59,9 +59,9 @@ function groupsOf(jobs: readonly RankedJob[]): NamedGroup[] {
 
 function moveLine(groups: readonly NamedGroup[]): string {
   const moving = groups.filter(
-    ({ rebalancing }) => rebalancing?.mode === "true" && rebalancing.uneven && !rebalancing.obstacle,
+    ({ rebalancing }) => rebalancing.mode === "true" && rebalancing.uneven && !rebalancing.obstacle,
   );
-  const labels = moving.map(({ label, places = [] }) => `${label} (${placesText(places)})`);
+  const labels = moving.map(({ label, places }) => `${label} (${placesText(places)})`);
   return moving.length === 0 ? "No group would move now." : `These uneven groups would move: ${listText(labels)}.`;
 }
 
@@ -69,9 +69,9 @@ function moveLine(groups: readonly NamedGroup[]): string {
 function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
   const groups = all.filter(({ count = 0 }) => count > 1);
   const skipped = groups.flatMap(({ label, rebalancing }) =>
-    rebalancing?.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
+    rebalancing.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
   );
-  const blocked = groups.flatMap(({ label, rebalancing: { mode, obstacleCode, obstacle } = {} }) =>
+  const blocked = groups.flatMap(({ label, rebalancing: { mode, obstacleCode, obstacle } }) =>
     mode && obstacleCode ? { name: label, code: obstacleCode, obstacle } : [],
   );
   const byTemplate = blocked.filter(({ code }) => TEMPLATE_OBSTACLES.includes(code));

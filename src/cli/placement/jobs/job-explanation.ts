@@ -17,8 +17,7 @@ import { printable } from "../../terminal/printable.js";
 import { rankText } from "./rank-text.js";
 
 const shortId = (id: string) => id.slice(0, 8);
-const nodeOf = ({ node, clientName, clientId }: AllocationExplanation) =>
-  node ?? clientName ?? `client ${shortId(clientId)}`;
+const nodeOf = ({ node, clientName }: AllocationExplanation) => node ?? clientName;
 
 const COLUMNS: Columns<AllocationExplanation> = {
   allocation: {
@@ -27,7 +26,7 @@ const COLUMNS: Columns<AllocationExplanation> = {
   },
   node: { isLeftAligned: true, cell: nodeOf },
   rank: { isLeftAligned: true, cell: ({ rank, isBorrowed }) => rankText(rank, isBorrowed) },
-  zone: { isLeftAligned: true, cell: ({ zone }) => zone ?? undefined },
+  zone: { isLeftAligned: true, cell: ({ zone }) => zone },
 };
 
 export function jobExplanationText(job: JobExplanation, options: TableOptions): string {

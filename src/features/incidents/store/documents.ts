@@ -43,7 +43,7 @@ export interface LeaseRecord extends Written {
   hasFinding: boolean;
   /** The writer has lately failed to record incidents or to deliver a message. Release 0.4 lacks the field. */
   hasFailed: boolean;
-  /** Every writer keeps the roster. A sidecar of release 0.14 takes the lease from one that does not say so. */
+  /** Releases 0.7 to 0.15 sign this. Every writer keeps the roster. */
   keepsRoster?: true;
 }
 

@@ -71,7 +71,7 @@ export function parseLeaderReport(lockValue: Uint8Array | undefined): LeaderRepo
   return json.parse(lockValue, leaderReport) ?? {};
 }
 
-/** Returns the selection that is in force. Nothing is selected without a leader, or under one of release 0.14. */
+/** Returns the selection that is in force. Nothing is selected without a leader. */
 export function parseSelection(lockValue: Uint8Array | undefined): Selection {
   return parseLeaderReport(lockValue).selection ?? NO_SELECTION;
 }

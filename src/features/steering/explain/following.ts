@@ -36,11 +36,11 @@ export interface GroupFollowing {
 /** `inputs.stays` must have only those of the group. */
 export function followingOf(job: RankedJob, group: RankedGroup, inputs: FollowingInputs): GroupFollowing {
   const permission = permissionIn(job, inputs);
-  const hasOptedIn = group.hasOptedIn ?? group.reasonNotToFollow === undefined;
+  const { hasOptedIn } = group;
   const isDryRun = group.isDryRun === true;
-  const refusal = permission && (hasOptedIn || group.rebalancing?.mode) ? refusalText(permission) : undefined;
+  const refusal = permission && (hasOptedIn || group.rebalancing.mode) ? refusalText(permission) : undefined;
   const reasonNotToFollow = group.reasonNotToFollow ?? refusal ?? null;
-  const warnings = (group.warnings ?? []).concat(group.callerWarning ?? []);
+  const warnings = group.warnings.concat(group.callerWarning ?? []);
   if (refusal !== undefined && group.reasonNotToFollow !== undefined) warnings.push(refusal);
   if (hasOptedIn && group.policies.length > 1) warnings.push(severalPoliciesText(group.policies));
   if (reasonNotToFollow !== null)

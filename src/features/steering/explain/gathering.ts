@@ -46,7 +46,7 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
     zone !== undefined && isOnOneSide && used.every((one) => zoneOf(one, context) === zone) && good.some(isElsewhere);
   const isOnOneClient = used.every((one) => one === first) && good.some((other) => other !== first);
   // The note on rebalancing has the fix for a group whose blocks already ask for more.
-  if ((!isInOneZone && !isOnOneClient) || ranking.group.rebalancing?.uneven?.attribute !== undefined) return undefined;
+  if ((!isInOneZone && !isOnOneClient) || ranking.group.rebalancing.uneven?.attribute !== undefined) return undefined;
   const place = isOnOneClient ? `on one client, ${nameOf(first, context)}` : `in one zone, ${zone}`;
   const hasBothSides = new Set(good.map(sideOf)).size > 1;
   const fix = hasBothSides ? fixBySides(ranking, context) : fixByOwnSpread(isInOneZone);
@@ -55,8 +55,8 @@ export function gatheringNote(ranking: GroupRanking, context: GatheringContext):
 
 /** Says what is uneven, and what IBRL will do about it. `leadersReason` is why the leader has not moved an allocation yet. */
 export function rebalancingNote({ job, group }: GroupRanking, leadersReason: string | undefined): string | undefined {
-  const { mode, obstacle, uneven } = group.rebalancing ?? {};
-  const isNamedForFollowing = group.hasOptedIn === true && obstacle === group.reasonNotToFollow;
+  const { mode, obstacle, uneven } = group.rebalancing;
+  const isNamedForFollowing = group.hasOptedIn && obstacle === group.reasonNotToFollow;
   const refusal = obstacle && `IBRL does not rebalance the group.${isNamedForFollowing ? "" : ` ${obstacle}`}`;
   if (uneven === undefined) return (mode && !isNamedForFollowing ? refusal : undefined) ?? leadersReason;
   const what = goalNamed(uneven.goal)?.shortfall?.text(uneven, group.copies.length) ?? "The group is uneven.";
@@ -66,7 +66,7 @@ export function rebalancingNote({ job, group }: GroupRanking, leadersReason: str
 
 /** Returns undefined if selecting the job would be enough to even the group out. */
 export function reasonToStayUneven({ rebalancing }: RankedGroup): Reason | undefined {
-  const { isTurnedOff, skipped, doubt, obstacle, obstacleCode: code = "job-file" } = rebalancing ?? {};
+  const { isTurnedOff, skipped, doubt, obstacle, obstacleCode: code = "job-file" } = rebalancing;
   const turnedOff = "Rebalancing is turned off for the group, by a key in its meta or by --rebalance-except.";
   if (isTurnedOff) return { code: "turned-off", text: turnedOff };
   return skipped ?? (obstacle === undefined ? doubt : { code, text: `IBRL would not move the group. ${obstacle}` });
@@ -97,7 +97,7 @@ export function balanceNote({ balance, unmetSpread = "the zones", policies }: Ra
 
 /** Includes a spread over the sides that differs from the rendered one. */
 export function spreadsOverSides({ group, policy }: GroupRanking): boolean {
-  return group.hasSideSpread === true || group.ownRules.includes(`spread on ${sideAttribute(policy)}`);
+  return group.hasSideSpread || group.ownRules.includes(`spread on ${sideAttribute(policy)}`);
 }
 
 /** Returns the side of the group's good clients if they are all on one, unless an outage might explain that. */

@@ -36,7 +36,7 @@ export function moveOutlook(allowed: readonly ClientRank[], ranking: GroupRankin
   const spansDatacenters = new Set(allowed.map(({ datacenter }) => datacenter)).size > 1;
   const staysInDatacenter = spansDatacenters && !isByDatacenter && followsWithoutCrossing(ranking);
   const moveNotes = staysInDatacenter ? [datacenterNote(group)] : [];
-  const { mode, obstacle } = group.rebalancing ?? {};
+  const { mode, obstacle } = group.rebalancing;
   const moves = group.reasonNotToFollow === undefined || (mode !== undefined && obstacle === undefined);
   if (group.usesNomadRegistry && moves)
     moveNotes.push(
@@ -57,7 +57,7 @@ export function serviceAccessAdvice(readsConsul: boolean): string {
 }
 
 function followsWithoutCrossing({ group, isNear }: GroupRanking): boolean {
-  const crosses = isNear ? group.keepsDatacenter !== true : group.crossesDatacenters;
+  const crosses = isNear ? !group.keepsDatacenter : group.crossesDatacenters;
   return group.reasonNotToFollow === undefined && !crosses;
 }
 

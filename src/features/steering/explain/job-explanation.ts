@@ -108,9 +108,9 @@ export interface AllocationExplanation {
   /** The name is null if no trusted sidecar runs beside the client. */
   node: string | null;
   /** Nomad's name for the client. */
-  clientName: string | null;
+  clientName: string;
   /** The zone of the node. Without zones, it is the Nomad datacenter. */
-  zone: string | null;
+  zone: string;
   /** A rank shows the node's network fault only after a minute, and only if a good node can take work. */
   fault: string | null;
   rank: Rank | null;
@@ -210,7 +210,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
   const gathering = { ...inputs, allowed, names, followsAnywhere };
   const spread = spreadsOverSides(ranking) && onlySide(ranking, gathering) === undefined;
   const { blocks = null } = group;
-  const { mode, hasKey, uneven } = group.rebalancing ?? {};
+  const { mode, hasKey, uneven } = group.rebalancing;
   const evening = all.stays.find(
     (one) => isRebalancing(one.goal) && group.copies.some(({ id }) => id === one.allocationId),
   );
@@ -240,7 +240,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     moveNotes: outlook.moveNotes.concat(idleSpreadNote(ranking, gathering) ?? []),
     gatheringNote: gathered,
     balanceNote: balanceNote(group) ?? null,
-    keyWarnings: group.keyWarnings ?? [],
+    keyWarnings: group.keyWarnings,
     rebalances: mode ?? null,
     asksToRebalance: mode !== undefined && hasKey === true,
     isUneven: uneven !== undefined,
@@ -249,7 +249,7 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     crowdingNote: group.balance === "crowded" ? note : null,
     blocks,
     renderCommand: isOutdated ? renderCommand(ranking, { spread }, inputs) : null,
-    uncheckedServices: group.uncheckedServices ?? [],
+    uncheckedServices: group.uncheckedServices,
     movingFrom: healthyMoveFrom(job, group, inputs),
     count: group.count ?? null,
     problems: group.problems,
@@ -304,8 +304,8 @@ function explainAllocation(
     allocationId,
     clientId,
     node,
-    clientName: own?.name ?? clientName ?? null,
-    zone: sites?.of(node ?? "")?.zone ?? zone ?? null,
+    clientName: own?.name ?? clientName,
+    zone: sites?.of(node ?? "")?.zone ?? zone,
     fault,
     rank: own?.rank ?? null,
     isBorrowed: own?.isBorrowed === true,

@@ -50,7 +50,7 @@ const rebalancingFields = {
   /** True if the job or the group sets ibrl_rebalance, to any value. */
   hasKey: flag,
   /** True if a key or an exception keeps the group from being rebalanced. */
-  isTurnedOff: optional(boolean),
+  isTurnedOff: flag,
   /** Why the selection skips the group, although it covers the job. */
   skipped: optional(object({ code: text, text })),
   /** Why a selection of its namespace would skip the group. */
@@ -68,40 +68,41 @@ const groupFields = {
   policies: array(text),
   /** Absent if the group's running allocations follow the ranks. */
   reasonNotToFollow: optional(string),
-  /** The code of that reason. A sidecar of release 0.14 sends no codes, and neither places nor a balance. */
+  /** The code of that reason. */
   obstacleCode: optional(text),
-  places: optional(array(object({ name: string, count }))),
+  places: array(object({ name: string, count })),
+  /** Absent unless the group is a running service with a count above one. */
   balance: optional(checked<Balance>("a balance", (code) => typeof code === "string")),
   /** The attribute of the spread that is not met. */
   unmetSpread: optional(string),
-  keyWarnings: optional(array(object({ summary: text, text }))),
+  keyWarnings: array(object({ summary: text, text })),
   ownRules: arrayOrEmpty(text),
   requirements: arrayOrEmpty(object(requirementFields)),
   /** Present while a deployment of the group is not promoted. */
   canaries: optional(object({ ids: array(text), wanted: count, isAutoPromoted: flag })),
   /** A client without a zone has the name of its Nomad datacenter there. */
-  copies: array(object({ id: text, clientId: text, clientName: optional(string), zone: optional(string) })),
+  copies: array(object({ id: text, clientId: text, clientName: string, zone: string })),
   /** Only a running service has a count. */
   count: optional(count),
   problems: arrayOrEmpty(text),
   hasUnreadChecks: flag,
   canCancelRanks: flag,
-  warnings: optional(array(text)),
+  warnings: array(text),
   /** Present if the group's callers could not do without one of its allocations. */
   callerWarning: optional(string),
-  hasOptedIn: optional(boolean),
+  hasOptedIn: flag,
   crossesDatacenters: flag,
-  keepsDatacenter: optional(boolean),
-  usesNomadRegistry: optional(boolean),
-  hasSideSpread: optional(boolean),
-  uncheckedServices: optional(array(string)),
+  keepsDatacenter: flag,
+  usesNomadRegistry: flag,
+  hasSideSpread: flag,
+  uncheckedServices: array(string),
   /** Present if the group's moves for a rank are only recorded. */
   isDryRun: optional(boolean),
   /** Absent if no affinity names a rank. */
   blocks: optional(checked<RenderedBlocks>("a name", (name) => typeof name === "string")),
   /** True if an active deployment covers the group. */
-  isDeploying: optional(boolean),
-  rebalancing: optional(object(rebalancingFields)),
+  isDeploying: flag,
+  rebalancing: object(rebalancingFields),
 };
 
 export type RankedJob = RecordOf<typeof jobFields>;

@@ -73,7 +73,7 @@ export function withReports(ledger: Ledger, reports: readonly MoveReport[]): Led
     if (report === undefined) return action;
     const { move, landing } = report;
     const { destination, outcome } = (action.outcome ?? "moving") === "moving" ? report : action;
-    // A leader of release 0.14 can have dropped the other fields.
+    // An action that release 0.14 stored lacks the fields of a move.
     const { outcome: _, ...fields } = actionOf(move, false);
     const verdict = outcome === action.outcome ? undefined : VERDICTS[outcome ?? "moving"];
     const reason = [action.reason, !action.reason.includes(LANDED) && landing, verdict].filter(Boolean).join(" ");

@@ -21,7 +21,7 @@ const OUTCOME_WORDS: Readonly<Record<NonNullable<LedgerAction["outcome"]>, strin
   failed: "replacement failed",
 };
 
-/** A leader of release 0.14 stores a move only in these sentences. */
+/** In a history of release 0.14 or earlier, only these sentences have a move's job, reason and destination. */
 const STORED_SENTENCES =
   /^Allocation \S+ of job (?<job>.+), group .+?\.(?: (?<reason>(?:Its|Too) .+?)\.)?(?: The replacement landed on (?<to>.+?)(?:, which has rank \d)?\.)?$/;
 

@@ -28,7 +28,7 @@ export function rowOf(ranking: GroupRanking, explained: Explained, all: Followin
   const isInstalled = !inputs.isLeaderless || inputs.nodes.length > 0;
   const judged = ranking.policy === "" ? undefined : judgeNearness(ranking, explained.copies, all);
   return {
-    places: group.places ?? [],
+    places: group.places,
     balance,
     nearness: judged?.nearness ?? null,
     state: isInstalled ? stateOf(ranking, explained, inputs, { balance, ...judged }) : null,
@@ -48,7 +48,7 @@ function stateOf(
   { balance, away, isNear }: Pick<GroupRow, "balance"> & Partial<JudgedNearness>,
 ): MoveState | null {
   const { job, group, policy } = ranking;
-  const { mode: rebalanceMode, isTurnedOff = false, skipped } = group.rebalancing ?? {};
+  const { mode: rebalanceMode, isTurnedOff, skipped } = group.rebalancing;
   // The key for following is meant for the groups with a policy, unless the job has none.
   const lacksBlocks = rebalanceMode === undefined && job.groups.every(({ policies }) => policies.length === 0);
   const follows = explained.hasOptedIn && (policy !== "" || lacksBlocks);
@@ -59,7 +59,7 @@ function stateOf(
   const state = moveStateOf({
     mode,
     // A group that only follows is not expected to move for its own spreads.
-    balance: rebalanceMode === undefined && group.rebalancing?.uneven ? null : balance,
+    balance: rebalanceMode === undefined && group.rebalancing.uneven ? null : balance,
     isTurnedOff: isTurnedOff || group.obstacleCode === "opted-out",
     obstacle: obstacleInJob(ranking, follows) ?? obstacleInCluster(ranking, explained, inputs),
     hold: holdOf(ranking),
@@ -76,7 +76,7 @@ function stateOf(
 function obstacleInJob({ group }: GroupRanking, follows: boolean): Reason | undefined {
   const [code = "job-file", text] = follows
     ? [group.obstacleCode, group.reasonNotToFollow]
-    : [group.rebalancing?.obstacleCode, group.rebalancing?.obstacle];
+    : [group.rebalancing.obstacleCode, group.rebalancing.obstacle];
   return text === undefined ? undefined : { code, text };
 }
 

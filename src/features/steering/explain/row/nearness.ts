@@ -40,7 +40,7 @@ export function judgeNearness(ranking: GroupRanking, copies: readonly Copy[], in
   const count = isKnown ? counted.filter(isNear).length : null;
   const away = reasonNotNear({
     count: group.count ?? 0,
-    hasSideSpread: group.hasSideSpread === true,
+    hasSideSpread: group.hasSideSpread,
     members: counted.map((copy) => ({
       isNear: isNear(copy),
       isUnranked: (clients.find(({ id }) => id === copy.clientId)?.rank ?? RANK.noData) === RANK.noData,

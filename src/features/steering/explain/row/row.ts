@@ -48,7 +48,7 @@ export interface MoveState {
   code: "idle" | "due" | "moving" | "waiting" | "paused" | "dry-run" | "blocked" | "not-selected" | "off" | "unknown";
   /** Present if the group is due, waiting or blocked, or if the selection skips it. */
   reason?: Reason;
-  /** The earliest time of a move that is due. A leader of release 0.14 does not store it. */
+  /** The earliest time of a move that is due. Absent if its reason names none. */
   atMs?: number;
   /** Present if the group is blocked, but needs no move at present. */
   isInPlace?: true;

@@ -267,7 +267,7 @@ describe("Marker", () => {
     expect(model.log.at(-1)).toContain("its mark could not be removed");
   });
 
-  test("removes a mark whose record a leader of release 0.14 has dropped", async () => {
+  test("removes a mark that the ledger does not record", async () => {
     const { model } = await markedCluster();
     model.killLeader();
     await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...(await model.ledger()), moves: [] }));

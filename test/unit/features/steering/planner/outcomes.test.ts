@@ -88,7 +88,7 @@ describe("a move in the history", () => {
     expect([move?.goal, move?.destination, move?.outcome]).toEqual(["faulty", "node-4", "done"]);
   });
 
-  test("gets its fields back after a leader of release 0.14 has dropped them and the move's record", async () => {
+  test("gets its fields and its outcome if release 0.14 stored it without them, and without an attempt", async () => {
     const { model, addCrowdedJob, secondsUntilStop, replacementIn, history } = cluster();
     addCrowdedJob("api", 1);
     await secondsUntilStop("api");

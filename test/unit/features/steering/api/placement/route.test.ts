@@ -252,7 +252,7 @@ describe("PlacementReader", () => {
     expect(JSON.stringify(result)).not.toContain("secret");
   });
 
-  test("lists moves and failovers, the newest first, also the moves that a leader of release 0.14 has stored", async () => {
+  test("lists moves and failovers, the newest first, also the moves in a history of release 0.14", async () => {
     const move = { node: "node-1", what: "followed", reason: "", isDryRun: false };
     const ofApi = { ...move, namespace: "default", jobId: "api", group: "g", destination: "node-3" };
     const ofOldLeader = "Allocation 0a1b2c3d of job shop/cart.v2, group g.";
