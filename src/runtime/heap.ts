@@ -4,7 +4,7 @@
  *
  * The prober's thread is left to V8. A forced collection would delay its replies, which peers measure as latency.
  */
-import { setFlagsFromString } from "node:v8";
+import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
 const GC_INTERVAL_MS = 600_000;
@@ -14,7 +14,8 @@ const MAX_HEAP_BYTES = 64e6;
 /** The timer does not keep the process alive. */
 export function keepHeapSmall(): void {
   setInterval(() => {
-    if (process.memoryUsage().heapUsed > MAX_HEAP_BYTES) return;
+    // process.memoryUsage() opens a file, and so would end a process that has no free file descriptor.
+    if (getHeapStatistics().used_heap_size > MAX_HEAP_BYTES) return;
     // The flag is reset at once, because V8 rejects cached code that was compiled with other flags.
     setFlagsFromString("--expose-gc");
     runInNewContext("globalThis.gc?.()");

@@ -74,7 +74,10 @@ export class ProbePort {
    * never rejects.
    */
   bind(): Promise<void> {
-    return (this.#pendingBind ??= this.#bind().finally(() => (this.#pendingBind = undefined)));
+    return (this.#pendingBind ??= this.#bind()
+      // Listing the interfaces needs a free file descriptor. Without one, the port stays as it is.
+      .catch((error: unknown) => this.deps.portHealth.onResult(error))
+      .finally(() => (this.#pendingBind = undefined)));
   }
 
   async #bind(): Promise<void> {
@@ -83,16 +86,11 @@ export class ProbePort {
     const isSame = !this.#wasClockStepped() && this.#agentAddressAtBind === member;
     if (member === undefined || (isSame && clock.monoMs() < this.#nextAddressCheckMs)) return;
     this.#nextAddressCheckMs = clock.monoMs() + ADDRESS_CHECK_INTERVAL_MS;
-    try {
-      this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
-      const bound = this.listening?.host;
-      // A port without a carrier keeps its address. Binding again would discard the probes that show the outage.
-      if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound) || (await canBind(bound)))) return;
-    } catch (error) {
-      // Listing the interfaces needs a free file descriptor. Without one, the port stays as it is.
-      if (isSame) return;
-      throw error;
-    }
+    this.scanMtu = this.deps.readMtu?.([...(bind ? [bind.host] : []), member]);
+    const bound = this.listening?.host;
+    // A port without a carrier keeps its address. Binding again would discard the probes that show the outage.
+    if (isSame && bound !== undefined && (isWildcard(bound) || isOnThisHost(bound) || (await canBind(bound))))
+      return portHealth.onResult(undefined);
     const isRebind = this.#agentAddressAtBind !== undefined;
     const { listen, contact } = hostAddresses({ member, advertise, bind });
     const { host, port } = listen;

@@ -48,6 +48,24 @@ describe("ProbePort", () => {
     expect([problem(), world.rebinds]).toEqual([undefined, 1]);
   });
 
+  test("keeps the port while the interfaces cannot be listed, and follows a new address afterwards", async () => {
+    const self = { memberAddress: "127.0.0.1", published: undefined, problems: new OwnProblems() };
+    const readMtu = jest.fn(() => 1_500);
+    const { port, clock } = bench(undefined, undefined, { self, readMtu });
+    await port.bind();
+    readMtu.mockImplementation(() => {
+      throw new Error("EMFILE");
+    });
+    clock.ms = 60_000;
+    await port.bind();
+    self.memberAddress = "127.0.0.2";
+    await port.bind();
+    expect([port.contact?.address, readMtu.mock.calls.length]).toEqual(["127.0.0.1", 3]);
+    readMtu.mockReturnValue(1_500);
+    await port.bind();
+    expect(port.contact?.address).toBe("127.0.0.2");
+  });
+
   test("blames --probe-bind-addr if the host does not have that address", async () => {
     const { port, world, problem } = bench({ host: "192.0.2.7", port: 8862 });
     world.errorCode = "EADDRNOTAVAIL";
