@@ -19,7 +19,8 @@ export function onlyNomadNote(error: unknown, command: CommandFlags): string | u
   if (!(error instanceof ApiError || error instanceof AgentError)) return undefined;
   if (error.code === "not-named") return `${ONLY_NOMAD}. If IBRL is installed, set CONSUL_HTTP_ADDR.`;
   const { message } = describeFailure(error, command);
-  if (error.code === "unreachable") return `${ONLY_NOMAD}: ${message.split("\n")[0]}`;
+  const advice = error instanceof ApiError ? "\nIf IBRL is installed, add --consul to read it from Consul." : "";
+  if (error.code === "unreachable") return `${ONLY_NOMAD}: ${message.split("\n")[0]}${advice}`;
   return error.code === "permission" ? `${ONLY_NOMAD}: ${message}\n${NEEDED_ACCESS}` : undefined;
 }
 

@@ -35,7 +35,6 @@ export async function findRankedJob(
   source: JobSource,
 ): Promise<RankedJob | string> {
   const { endpoint } = source;
-  if (endpoint?.kind === "consul" && !process.env["NOMAD_ADDR"]) return `NOMAD_ADDR is not set. ${NEEDED_ACCESS}`;
   const given = namespace ?? process.env["NOMAD_NAMESPACE"];
   // Operators often set NOMAD_NAMESPACE to "*" for Nomad's listings.
   const name = { jobId, namespace: given && given !== "*" ? given : "default" };
