@@ -24,19 +24,19 @@ export class MoveSpacing {
 
   /** Takes note of a move that the planner has chosen. */
   note(allocationId: string): void {
-    if (!this.#hasBegun(allocationId)) this.#begunAtMs = this.deps.clock.monoMs();
+    if (!this.hasBegun(allocationId)) this.#begunAtMs = this.deps.clock.monoMs();
   }
 
   /** Rejects with NomadError. */
   async reasonToWait({ allocation, isOptional }: ProposedStop, signal: AbortSignal): Promise<StayReason | undefined> {
     const isTooSoon = this.deps.clock.monoMs() - this.#begunAtMs < SPACING_S * 1_000;
-    if (!isOptional || !isTooSoon || this.#hasBegun(allocation.id)) return undefined;
+    if (!isOptional || !isTooSoon || this.hasBegun(allocation.id)) return undefined;
     const job = await this.deps.dependents.jobListingAllServices(signal);
     return job === undefined ? undefined : { code: "template-settling", job, spacingS: SPACING_S };
   }
 
   /** A move begins with its mark, and the planner chooses it a second time for its stop. */
-  #hasBegun(allocationId: string): boolean {
+  hasBegun(allocationId: string): boolean {
     return this.deps.marker.moves.some((move) => move.allocationId === allocationId);
   }
 }

@@ -14,12 +14,12 @@ import type { Marker, MarkRequest } from "./marks/marker.js";
 import { type MoveSearch, type MoveStep, withReports } from "./move-step.js";
 import { type MoveJudge, MoveTracker, type MoveTrackerDeps } from "./move-tracker.js";
 import { Repairs } from "./repairs.js";
-import { failedCall } from "./stay.js";
+import { failedCall, type Stay } from "./stay.js";
 import { MAX_READING_AGE_MS, type SafeStop } from "./stop-guard.js";
 
 export interface MoverDeps extends MoveTrackerDeps {
   nomad: MoveTrackerDeps["nomad"] & Pick<NomadSteering, "stopAllocation">;
-  planner: MoveSearch & MoveJudge;
+  planner: MoveSearch & MoveJudge & { stays(): Stay[] };
   marker: Marker;
   pause: Pick<PauseReader, "allowsMoves">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
@@ -88,7 +88,8 @@ export class Mover {
     if (due === undefined)
       return move && plan ? { toMark: { move: { ...move, phase: "marked" }, plan, search: planner } } : step;
     if (move?.allocationId === due.allocationId) return plan === undefined || marker.hasLasted(due, plan) ? step : {};
-    marker.drop(due);
+    const stay = planner.stays().find(({ allocationId }) => allocationId === due.allocationId);
+    marker.drop(due, stay?.reason.code ?? "no-longer-needed");
     return move === undefined ? step : {};
   }
 
@@ -108,7 +109,7 @@ export class Mover {
       marker.noteStopped(move);
       round.confirmSoon();
     } catch (error) {
-      marker.drop(move);
+      marker.drop(move, "call-failed");
       planner.postpone(move, RETRY_REFUSED_STOP_AFTER_MS, failedCall(move, error));
       throw error;
     }

@@ -294,7 +294,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       return isLive && mayHaveBetterClient(candidate, rankNow, observed.job, usable, this.#scopeOf(candidate.policy));
     });
     const candidates = await this.#rebalancer.narrow(candidatesOf(observed, usable), observed);
-    const waits = this.#waits.update(name, candidates, undecided);
+    // A marked allocation goes first, although another group's may have become due meanwhile.
+    const isMarked = ({ candidate }: Wait) => Number(this.#spacing.hasBegun(candidate.allocation.id));
+    const waits = this.#waits.update(name, candidates, undecided).sort((a, b) => isMarked(b) - isMarked(a));
     const waiting = this.#waits.of(name).flatMap(({ candidate }) => (candidate.isDryRun ? candidate : []));
     search.dryRuns = search.dryRuns.map((one) =>
       jobKey(one) === jobKey(name) ? reviewRecord(one, observed, waiting) : one,

@@ -70,7 +70,9 @@ const RULES: readonly Rule[] = [
   (move) => reasonToWait(move.wait, move.targets, move),
   reasonToAwaitRanks,
   reasonToAwaitReplacements,
-  ({ candidate, past, observed }) => reasonToAwaitFirstMove(candidate.goal, past, observed.nowMs),
+  // A marked move has passed this rule, and must not be called off because one that began beside it has stopped first.
+  ({ candidate: { allocation, goal }, spacing, past, observed }) =>
+    spacing.hasBegun(allocation.id) ? undefined : reasonToAwaitFirstMove(goal, past, observed.nowMs),
   // This can last for months, and must not cost a plan in each check.
   ({ guard, stop, signal }) => guard.reasonInRestarts(stop, signal),
   // A group without services changes nothing that a template watches.

@@ -106,7 +106,7 @@ export class Marker {
     this.#watch(wait, round).catch((error: unknown) => {
       if (round.signal.aborted) return;
       this.deps.logger.warn({ err: error, ...logFields(wait) }, CANNOT_REMOVE);
-      this.#end(wait);
+      this.#end(wait, "call-failed");
       this.#sweepAtMs = -Infinity;
     });
   }
@@ -125,10 +125,11 @@ export class Marker {
     this.#lastStoppedId = move.allocationId;
   }
 
-  /** Ends the job's wait. Its loop then removes the mark, or else the next review does. */
-  drop(name: JobName): void {
+  /** Ends the job's wait, and logs the code of the reason. Its loop then removes the mark, or else the next review does. */
+  drop(name: JobName, reason: string): void {
     const wait = this.#waits.get(jobKey(name));
     if (wait === undefined) return;
+    this.deps.logger.info({ reason, ...logFields(wait) }, "called off the stop of a marked allocation");
     wait.state = "off";
     this.#waits.delete(jobKey(name));
     this.#sweepAtMs = -Infinity;
@@ -156,7 +157,9 @@ export class Marker {
   async review(round: Round): Promise<void> {
     await this.#takingOver;
     const recorded = new Set(inPhase(round.ledger, "marked").map(({ allocationId }) => allocationId));
-    for (const move of this.moves) if (round.mode === "stopping" || !recorded.has(move.allocationId)) this.drop(move);
+    for (const move of this.moves)
+      if (round.mode === "stopping") this.drop(move, "leader-stopping");
+      else if (!recorded.has(move.allocationId)) this.drop(move, "stop-skipped");
     if (this.deps.clock.monoMs() < this.#sweepAtMs) return;
     try {
       await this.#sweep(round);
@@ -175,8 +178,8 @@ export class Marker {
     return wait.state === "waiting" && this.#waits.get(jobKey(wait.move)) === wait;
   }
 
-  #end(wait: Wait): void {
-    if (this.#isWaiting(wait)) this.drop(wait.move);
+  #end(wait: Wait, reason: string): void {
+    if (this.#isWaiting(wait)) this.drop(wait.move, reason);
   }
 
   /** The loop outlasts the round that has made the mark, and uses only its signal and its test of the lock. */
@@ -191,8 +194,9 @@ export class Marker {
   }
 
   async #check(wait: Wait, round: Round): Promise<void> {
-    const { pause, clock } = this.deps;
-    if (pause.isPaused || clock.monoMs() - wait.sinceMs > MAX_WAIT_MS) return this.#end(wait);
+    const { pause, clock, logger } = this.deps;
+    if (pause.isPaused) return this.#end(wait, "paused");
+    if (clock.monoMs() - wait.sinceMs > MAX_WAIT_MS) return this.#end(wait, "waited-too-long");
     const toReason = asReason(wait, round);
     const judging = this.#judgeIfChanged(wait, round.signal).catch((error: unknown) => ({ stay: toReason(error) }));
     const verdict = (await waitAtMost(clock, MAX_READING_AGE_MS, judging)) ?? { stay: { code: "reading-too-old" } };
@@ -200,6 +204,7 @@ export class Marker {
     const { mark: plan } = verdict;
     if (plan === undefined || plan.unmarkedIds.length === 0 || wait.isWaived || !this.#isWaiting(wait)) return;
     if (wait.marks >= MAX_MARKS) return this.#fail(wait, "The node's Consul agent removed the mark twice.");
+    logger.info(logFields(wait), "the node's Consul agent has removed a mark in its periodic sync: marking again");
     wait.dueAtMs = Infinity;
     if (await round.stillLeads().catch(() => false)) await this.#mark(wait, plan, round);
   }
@@ -219,7 +224,7 @@ export class Marker {
 
   async #mark(wait: Wait, { node, unmarkedIds, waitMs, isNeeded, readAtMs }: MarkPlan, round: Round): Promise<void> {
     const { consul, pause, clock, logger } = this.deps;
-    if (!(await pause.allowsMoves(round.signal))) return this.#end(wait);
+    if (!(await pause.allowsMoves(round.signal))) return this.#end(wait, "paused");
     if (!this.#isWaiting(wait)) return;
     if (clock.monoMs() - readAtMs > MAX_READING_AGE_MS) return this.#callOff(wait, { code: "reading-too-old" });
     wait.marks += 1;
@@ -248,7 +253,7 @@ export class Marker {
     this.#calledOff.set(jobKey(move), earlier + 1);
     const factor = plan.isOnFaultyNode ? 1 : 2 ** earlier;
     search.postpone(move, Math.min(JOB_RECHECK_INTERVAL_MS * factor, MAX_REST_MS), reason);
-    this.drop(move);
+    this.drop(move, reason.code);
   }
 
   async #sweep({ ledger: { moves }, signal }: Round): Promise<void> {

@@ -280,6 +280,7 @@ describe("Marker", () => {
     job.hasRoom = false;
     expect(await untilUnmarked(model)).toBeLessThanOrEqual(26);
     expect([await model.stayCodes(), model.calls]).toEqual([["no-room-on-better-nodes"], []]);
+    expect(model.log.join("\n")).toContain('stop of a marked allocation {"reason":"no-room-on-better-nodes"');
   });
 
   test("removes the mark within a second if Nomad refuses the stop", async () => {
@@ -304,6 +305,7 @@ describe("Marker", () => {
     await model.passSeconds(seconds);
     model.marks.syncAgents();
     expect(await untilMarked(model)).toBeLessThanOrEqual(10);
+    expect(model.log.join("\n")).toContain("the node's Consul agent has removed a mark");
     expect(await untilStopped(model)).toBeGreaterThanOrEqual(20);
   });
 
@@ -345,6 +347,30 @@ describe("Marker", () => {
     await model.passSeconds(15);
     expect(model.marks.present).toHaveLength(5);
     expect(await untilStopped(model, 5)).toBeLessThanOrEqual(25);
+  });
+
+  test("keeps to the marked allocation if one of another group becomes movable meanwhile", async () => {
+    const { model, job } = cluster();
+    const others = job.allocations.map((one) => ({ ...one, id: `mail-${one.id}`, group: "mail", isHealthy: false }));
+    job.allocations.unshift(...others);
+    job.fields = { TaskGroups: ["mail", "web"].map((Name) => ({ Name, Count: 3, ...job.group })) };
+    others[0]!.checks = { http: "critical" };
+    model.startFollowingLeader();
+    await untilMarked(model);
+    for (const one of others) Object.assign(one, { isHealthy: true, checks: { http: "passing" } });
+    await untilStopped(model);
+    expect([stopsOf(model), model.marks.added]).toEqual([[`stop ${LEAVING.id}`], [[LEAVING.serviceId]]]);
+  });
+
+  test("stops two optional moves that were marked side by side, although their round has ended since", async () => {
+    const { model } = cluster({ jobs: ["api", "cart"], onNodes: [1, 1], group: { Affinities: [] } });
+    for (const job of model.jobs.values()) Object.assign(job, { followsRanks: false, rebalance: "true" });
+    // A replacement has served 110 s before the marks.
+    const optionalServedAtMs = model.time.nowMs() + 190_000;
+    await model.kv.kvPut(ledgerKey("dc1"), encodeLedger({ ...(await model.ledger()), optionalServedAtMs }));
+    model.startFollowingLeader();
+    await secondsUntil(model, () => model.marks.present.length === 2);
+    expect(await untilStopped(model, 2)).toBeLessThanOrEqual(30);
   });
 
   test("marks an allocation that leaves an ineligible node", async () => {
