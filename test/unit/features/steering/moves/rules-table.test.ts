@@ -113,6 +113,15 @@ const RULES: Rule[] = [
     except: isFaultWithOwnKey,
   },
   {
+    rule: "an operator has put the allocation into maintenance",
+    arrange: ({ marks }) => marks.beginMaintenance("node-3", "_nomad-task-api-0-group-web"),
+    except: isFaultWithOwnKey,
+  },
+  {
+    rule: "an operator has put a sibling into maintenance",
+    arrange: ({ marks }) => marks.beginMaintenance("node-1", "_nomad-task-api-2-group-web"),
+  },
+  {
     rule: "the allocation cannot be read, and so could be a primary",
     onNodes: [3, 1, 2, 4],
     arrange: (_, job) => (job.allocations[0]!.services = {}),
@@ -168,6 +177,33 @@ function start(way: Way, { group, onNodes = [3, 3, 1, 2], arrange }: Setup = {})
   return { model, job, stopsAfter };
 }
 
+/** Lets Nomad put each replacement back on node 3, where it serves. */
+function missAlways(model: EligibilityModel, job: Job): void {
+  job.replacesOnNode = 3;
+  model.afterCall = () => (job.allocations.at(-1)!.isHealthy = true);
+}
+
+/** Runs until the replacement in another job has crashed, and only then submits the job "api". */
+async function startAfterFailure(way: Way, kind: "urgent" | "optional") {
+  const { model, job, stopsAfter } = start(way, { arrange: ({ jobs }) => jobs.delete("api") });
+  model.ranks = (model.ranks ?? [1, 1, 3, 1, 1]).with(4, 3);
+  const follows = { followsRanks: true, rebalance: "false", group: { Affinities: rankAffinities("near") } };
+  const { allocations } = model.addJobOnNodes("broken", kind === "urgent" ? [1, 5] : [1, 1], {
+    hasMeta: false,
+    replacesOnNode: 2,
+    ...(kind === "urgent" ? follows : { rebalance: "true" }),
+  });
+  for (let seconds = 0; seconds < 900 && allocations.length === 2; seconds++) await model.passSeconds(1);
+  const replacement = allocations[2]!;
+  Object.assign(replacement, { isLive: false, fields: { DesiredStatus: "run", ClientStatus: "failed" } });
+  await model.passSeconds(10);
+  model.jobs.set("api", job);
+  return {
+    repair: () => Object.assign(replacement, { isLive: true, isHealthy: true, fields: {} }),
+    stopsAfter: async (seconds: number) => (await stopsAfter(seconds)).filter((call) => call.includes("api")),
+  };
+}
+
 describe.each(WAYS)("a move by $way", (way) => {
   test(`comes after ${way.waitS} s, and the next one waits for a healthy replacement`, async () => {
     const { model, stopsAfter } = start(way);
@@ -188,6 +224,32 @@ describe.each(WAYS)("a move by $way", (way) => {
     expect(await stopsAfter(8)).toEqual(["stop api-0"]);
   });
 
+  const tries = isFault(way) ? 5 : 3;
+  test(`gets ${tries} tries if Nomad's choice does not help, and more with new placement rules`, async () => {
+    const { job, stopsAfter } = start(way, { arrange: missAlways });
+    const isHourly = way.cause === "crowding";
+    expect(await stopsAfter(3_500)).toHaveLength(isHourly ? 1 : tries);
+    expect(await stopsAfter(isHourly ? tries * 3_600 : 3_600)).toHaveLength(tries);
+    Object.assign(job.group!, { Constraints: [{ LTarget: "${attr.kernel.name}", Operand: "=", RTarget: "linux" }] });
+    expect(await stopsAfter(100)).toHaveLength(tries + 1);
+  });
+
+  test.each([
+    { kind: "urgent", heldS: { fault: 0, rank: 300, crowding: 3_600 }[way.cause] },
+    { kind: "optional", heldS: { fault: 0, rank: 0, crowding: 3_600 }[way.cause] },
+  ] as const)("is held back for $heldS s after another job's $kind move has failed", async ({ kind, heldS }) => {
+    const { stopsAfter } = await startAfterFailure(way, kind);
+    if (heldS > 0) expect(await stopsAfter(heldS - 20)).toEqual([]);
+    expect(await stopsAfter(130)).toEqual(["stop api-0"]);
+  });
+
+  test("comes once another job's failed replacement is repaired, and five minutes have passed", async () => {
+    const { repair, stopsAfter } = await startAfterFailure(way, "optional");
+    expect(await stopsAfter(600)).toHaveLength(way.cause === "crowding" ? 0 : 1);
+    repair();
+    expect(await stopsAfter(70)).toEqual(["stop api-0"]);
+  });
+
   test.each(RULES.map((rule) => ({ ...rule, verb: rule.except?.(way) ? "is made" : "is not made" })))(
     "$verb if $rule",
     async (rule) => {
@@ -195,6 +257,11 @@ describe.each(WAYS)("a move by $way", (way) => {
       expect(stops).toHaveLength(rule.except?.(way) ? 1 : 0);
     },
   );
+});
+
+test.each(WAYS.filter(({ cause }) => cause !== "crowding"))("a group of one gets a single try by $way", async (way) => {
+  const { stopsAfter } = start(way, { onNodes: [3], ...withMeta({ ibrl_min_healthy: "0" }), arrange: missAlways });
+  expect(await stopsAfter(4_500)).toEqual(["stop api-0"]);
 });
 
 describe.each(WAYS.filter((way) => isFault(way) && way.key !== "ibrl_follow_ranks"))("a move by $way", (way) => {
