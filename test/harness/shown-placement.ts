@@ -47,6 +47,7 @@ export interface ShownPlacement {
   /** The `meta.rack` of host 1 and the following ones. */
   racks?: readonly string[];
   statuses: readonly RankStatus[];
+  eligibility?: "on" | "dry-run";
   /** The entries of --rebalance. */
   selected?: readonly string[];
   failovers?: readonly Failover[];
@@ -159,10 +160,11 @@ function jobDocument({ id, hosts, count = hosts.length, policy = "near-db", meta
   });
 }
 
-function leaderDocuments({ statuses, selected = [], failovers, ledger, pausedUntilMs, pauses }: ShownPlacement) {
+function leaderDocuments(placement: ShownPlacement) {
+  const { statuses, selected = [], eligibility, failovers, ledger, pausedUntilMs, pauses } = placement;
   const selection = { ...NO_SELECTION, include: selected };
   return Object.entries({
-    [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, selection, pausedUntilMs }),
+    [leaderLockKey("dc1")]: JSON.stringify({ node: "node-1", ranks: statuses, selection, eligibility, pausedUntilMs }),
     [failoversKey("dc1")]: JSON.stringify({ failovers }),
     [pauseHistoryKey("dc1")]: JSON.stringify({ pauses }),
     [ledgerKey("dc1")]: encodeLedger({ notes: [], moves: [], actions: [], ...ledger }),

@@ -10,6 +10,7 @@ import { leaderStateOf } from "../../../features/steering/explain/leader-state.j
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
+import { badClientIds } from "../../../features/steering/round/node-conditions.js";
 import { lossyBoundaryWarning, withLossyZones } from "../../../features/steering/explain/lossy-zones.js";
 import type { Decision } from "../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
@@ -77,7 +78,8 @@ export async function explainJobs(
   warnings.push(...sites.lossyBoundaries.map(lossyBoundaryWarning));
   const clients = [...rankings.values()].flat();
   const warned = withLossyZones(nodesWithWarnings(nodes, nowMs), sites.lossyBoundaries, nodes, clients);
-  const inputs = { ...fromLeader, nodes, sites, decisions, incomparable, warned, readsConsul, sourceArguments };
+  const faults = { warned, badClientIds: badClientIds({ nodes, nowMs }) };
+  const inputs = { ...fromLeader, ...faults, nodes, sites, decisions, incomparable, readsConsul, sourceArguments };
   return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
 }
 

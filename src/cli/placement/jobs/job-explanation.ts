@@ -67,7 +67,8 @@ function groupParagraphs(
   const title = `Job ${job}, group ${group.group}`;
   if (policy === null) {
     const advice = [...adviceLines(group, []), ...detailedNotes(group)];
-    const state = [...group.problems, ...rebalancingLines(group), ...group.pauses];
+    const faults = new Set(group.copies.flatMap(comparisonLines));
+    const state = [...faults, ...group.problems, ...rebalancingLines(group), ...group.pauses];
     return [[`${title}:`, ...rowLines(group), "Policy    none"], state, allocationTable(group, options), advice];
   }
   const notes = [group.problems, group.reasonNotSteered ?? [], group.deploymentWait ?? [], group.notes].flat();

@@ -17,6 +17,9 @@ export interface FollowingInputs {
   pauses: readonly string[];
   /** True while no placement leader holds the lock. */
   isLeaderless?: boolean;
+  /** True if the leader makes the `badClientIds` ineligible. */
+  isEligibilityOn?: boolean;
+  badClientIds?: readonly string[];
   /** Absent if no leader ranks by the job's policies. */
   namespaces?: readonly NamespacePermission[] | undefined;
 }

@@ -19,6 +19,7 @@ import type { StoredDocument } from "../../placement/stored-records.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
 import { isGood, RANK, type RankedClient, rankKey, sideKey } from "../ranks/rank.js";
 import {
+  leaveModeOf,
   NO_POLICY,
   policiesOf,
   reasonNotToFollow,
@@ -288,6 +289,7 @@ function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObst
     isTurnedOff: isAsked && !hasMoveMode(group),
     ...omitUndefined({
       mode: rebalanceModeOf(group),
+      leavesIneligible: leaveModeOf(group) === "true" || undefined,
       skipped: reasonFor(selection),
       doubt: reasonFor(selection === "unmatched" ? group.doubt : undefined),
       obstacle: obstacle && stayText(obstacle, Date.now()),

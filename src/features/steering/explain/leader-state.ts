@@ -1,6 +1,6 @@
 /** Takes from the leader's lock, its ledger and the pause what the explanation of a job needs. It is pure. */
 import { pauseText } from "../../../beacon/diagnosis/summary/pause-status.js";
-import { isLeaderLockKey } from "../../placement/leader/leader-lock.js";
+import { isLeaderLockKey, parseLeaderLock } from "../../placement/leader/leader-lock.js";
 import { parseLeaderReport, parseSelection } from "../../placement/leader/leader-report.js";
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
@@ -29,6 +29,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     moves: ledger?.moves ?? [],
     repairs: ledger?.repairs?.filter(({ holds }) => holds !== "none") ?? [],
     isLeaderless: lock === undefined,
+    isEligibilityOn: lock !== undefined && parseLeaderLock(lock.value)?.mode === "on",
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,
     targets: new Map(policies.map((policy) => [policy, statusOf(policy)?.targets ?? []])),

@@ -51,6 +51,8 @@ const rebalancingFields = {
   hasKey: flag,
   /** True if a key or an exception keeps the group from being rebalanced. */
   isTurnedOff: flag,
+  /** True if the group leaves the nodes that IBRL has made ineligible. */
+  leavesIneligible: optional(boolean),
   /** Why the selection skips the group, although it covers the job. */
   skipped: optional(object({ code: text, text })),
   /** Why a selection of its namespace would skip the group. */

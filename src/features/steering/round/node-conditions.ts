@@ -1,7 +1,8 @@
 /** Classifies each node by the cluster's diagnosis, and tracks how long it has been in that condition. It does no I/O. */
 import { isAboutClock } from "../../../beacon/diagnosis/causes/clocks.js";
+import type { DiagnosisInputs } from "../../../beacon/diagnosis/diagnosis.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
-import { outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
+import { healthForWorkOf, outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 
@@ -109,6 +110,12 @@ export function classifyNodes(
     };
   };
   return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
+}
+
+/** Returns the IDs of the clients that the leader would find bad with the same records. */
+export function badClientIds(inputs: DiagnosisInputs): string[] {
+  const conditions = classifyNodes(inputs.nodes, healthForWorkOf({ ...inputs, silent: [] }))?.values() ?? [];
+  return [...conditions].flatMap(({ condition, clientId }) => (condition === "bad" && clientId) || []);
 }
 
 /** A link counts too, because a new node's fault shows on its links before they have enough probes to blame it. */

@@ -19,6 +19,7 @@ import { NamedPolicies } from "../../ranks/policies/named-policies.js";
 import { isPattern } from "../../ranks/policies/ranked-names.js";
 import type { RankStatus } from "../../ranks/rank-status.js";
 import { decideForRanks, sitesOf } from "../../ranks/standings.js";
+import { badClientIds } from "../../round/node-conditions.js";
 import type { Sites } from "../../sites/site-latencies.js";
 import { forPage } from "../ranking-routes.js";
 import { type AllocationFinder, allocationFinder, groupKey } from "./allocations.js";
@@ -119,6 +120,7 @@ export class PlacementReader {
       nodes,
       sites,
       warned,
+      badClientIds: badClientIds({ nodes, nowMs, ...(cache && { links: cache.links(nodes, nowMs) }) }),
       decisions,
       incomparable: policies,
       sourceArguments: [],

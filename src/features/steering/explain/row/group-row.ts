@@ -1,7 +1,7 @@
 /** Makes a group's row from the job that was read and the leader's documents. It does no I/O. */
 import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
-import { isRebalancing } from "../../planner/goals.js";
+import { FAULTY, isRebalancing } from "../../planner/goals.js";
 import type { GroupRanking } from "../allowed-nodes.js";
 import { failedMoveOf, type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
 import { type Copy, type JudgedNearness, judgeNearness, type NearnessInputs } from "./nearness.js";
@@ -16,6 +16,12 @@ interface Explained {
 }
 
 const NO_LEADER = { code: "no-leader", text: "There is no placement leader. `hypercore cluster leader` says why." };
+const STILL_ELIGIBLE = {
+  code: "still-eligible",
+  text:
+    "An allocation runs on a faulty node, and leaves once IBRL has made that node ineligible, two minutes into the fault. " +
+    "If the node stays eligible, `hypercore cluster faults` says why.",
+};
 
 export function rowOf(ranking: GroupRanking, explained: Explained, all: FollowingInputs & NearnessInputs): GroupRow {
   const { group } = ranking;
@@ -62,7 +68,7 @@ function stateOf(
     balance: rebalanceMode === undefined && group.rebalancing.uneven ? null : balance,
     isTurnedOff: isTurnedOff || group.obstacleCode === "opted-out",
     obstacle: obstacleInJob(ranking, follows) ?? obstacleInCluster(ranking, explained, inputs),
-    hold: holdOf(ranking),
+    hold: holdOf(ranking) ?? holdOnFaultyNode(ranking, inputs),
     away: follows ? away : undefined,
     isNear: !follows || isNear !== false,
     failure: failureOf(ranking, inputs),
@@ -104,4 +110,12 @@ function failureOf({ job, group }: GroupRanking, inputs: FollowingInputs): Reaso
 function holdOf({ group }: GroupRanking): Reason | undefined {
   if (group.isDeploying || group.canaries) return { code: "deploying", text: "The job's deployment must end first." };
   return group.problems.length > 0 ? { code: "unhealthy", text: group.problems.join(" ") } : undefined;
+}
+
+/** The leader stores a reason only once the node is ineligible. */
+function holdOnFaultyNode({ group }: GroupRanking, inputs: FollowingInputs): Reason | undefined {
+  const { isEligibilityOn, badClientIds = [], stays } = inputs;
+  if (!isEligibilityOn || !group.rebalancing.leavesIneligible) return undefined;
+  const isOnBadClient = group.copies.some(({ clientId }) => badClientIds.includes(clientId));
+  return isOnBadClient && stays.every(({ goal }) => goal !== FAULTY.name) ? STILL_ELIGIBLE : undefined;
 }

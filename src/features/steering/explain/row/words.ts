@@ -81,6 +81,7 @@ const REASON_WORDS: ReadonlyMap<string, string> = new Map(
     "no-near-client": "no client near",
     "policy-target": "a policy's database",
     "target-flapping": "database keeps failing over",
+    "still-eligible": "leaves once its faulty node is ineligible",
     "not-planned": "no move planned",
     "ranks-mismatch": "ranks do not fit",
   }),

@@ -878,6 +878,20 @@ describe("RankedJobReader", () => {
   });
 });
 
+test.each([true, false])("explainJob names the fault under a rebalanced job, with eligibility %s", async (isOn) => {
+  const text = await explained({
+    ...ZONED,
+    onNodes: [1, 3, 4],
+    group: { Affinities: null, Spreads: null },
+    job: { Meta: { ibrl_rebalance: "true" } },
+    warned: new Map([["node-3", "loses packets"]]),
+    badClientIds: ["client-3"],
+    isEligibilityOn: isOn,
+  });
+  expect(text).toContain("node-3 has a fault: loses packets");
+  expect(text.includes("leaves once IBRL has made that node ineligible")).toBe(isOn);
+});
+
 describe("jobOverviewText", () => {
   const named = (jobId: string, setting: Setting, namespace = "default") =>
     explanationOf({ ...ZONED, ...setting }, { namespace, jobId });

@@ -202,6 +202,25 @@ describe("PlacementReader", () => {
     expect(result.rows[0]?.isUneven).toBe(true);
   });
 
+  const WEB = rebalanced("web", [1, 3]);
+  const QUEUED = { allocationId: allocationId(0, 0), goal: "faulty", code: "queued", reason: "It waits." };
+  test.each<[string, Partial<ShownPlacement>, string]>([
+    ["eligibility is on", {}, "waits: leaves once its faulty node is ineligible"],
+    ["the node is ineligible", { ledger: { following: { stays: [QUEUED] } } }, "waits: its turn"],
+    ["eligibility is in its dry run", { eligibility: "dry-run" }, "nothing to do"],
+    ["the job runs elsewhere", { jobs: [rebalanced("web", [2, 3])] }, "nothing to do"],
+    [
+      "the job has opted out",
+      { jobs: [{ ...WEB, group: { Meta: { ibrl_leave_bad_hosts: "false" } } }] },
+      "nothing to do",
+    ],
+  ])("says whether a job will leave a faulty node if %s", async (_, given, state) => {
+    const loss = { what: "loss", sinceMs: NOW_MS - 60_000, lossRatio: 0.3 } as const;
+    const faultOf = (a: number, b: number) => (a === 1 || b === 1 ? loss : undefined);
+    const { read } = setUp({ jobs: [WEB], statuses: [], eligibility: "on", ...given }, "following", { faultOf });
+    expect(rowsOf(await read())[0]?.[3]).toBe(state);
+  });
+
   test("shows a job without a key once the owner has selected it", async () => {
     const { placement, clock, read } = setUp({ jobs: [{ ...rebalanced("web", [1, 3]), meta: {} }] });
     expect(JSON.stringify(await read())).not.toContain("web");
