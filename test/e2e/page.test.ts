@@ -278,7 +278,7 @@ test("web UI: names a slow node within a minute, marks its row and column, and s
     await page.getByRole("tab", { name: "Placement" }).click();
     await page.getByText(/^node-\d is the placement leader\./).waitFor();
     // The tab says this only if Nomad has listed the jobs.
-    await page.getByText("Only the jobs that IBRL may move are shown.").waitFor();
+    await page.getByText("Only the jobs that ask for moves, or that --rebalance matches, are shown.").waitFor();
     await page.getByRole("tab", { name: "Nodes" }).click();
   } finally {
     ending.abort();

@@ -316,7 +316,7 @@ test("paused sidecar: the others report it as down and its node as alive", async
   );
 }, 180_000);
 
-/** Prints a figure that bench/README.md quotes. */
+/** Prints a measured time for the reader of the log. */
 function printFigure(what: string, value: string): void {
   process.stdout.write(`${what}: ${value}\n`);
 }
