@@ -160,7 +160,8 @@ const NEAR_THIRD = {
   name: "near",
   mode: "permissive",
   rules: { max_packet_loss: 21, links: [{ node: "node-3" }] },
-  scoring: { link_weight: 1 },
+  // The other nodes are only microseconds from node-3, which the default range takes for a tie.
+  scoring: { link_weight: 1, ranges: { link_ms: { best: 0, worst: 0.1 } } },
 };
 
 test("loss toward one node: peers report it as forward loss, the node as backward loss, and `cluster route` avoids the node", async () => {
