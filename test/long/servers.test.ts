@@ -247,8 +247,11 @@ describe.each(Object.entries(AGENTS))("Consul %s", (_, choice) => {
       await two.start();
       await expectMessage(/RESOLVED.*host-2 was down/);
       expect(cluster.messages().at(-1)?.sender).toBe(old.name);
+      // Both releases are equally good writers, so the lease returns only if its holder gives it up.
       four.flags.pop();
       await four.sidecar.restart();
+      old.flags.push("--no-incidents");
+      await old.sidecar.restart();
       await soon(async () =>
         expect(JSON.parse(await kv("incidents/dc1/writer"))).toMatchObject({ writer: { node: four.name } }),
       );
