@@ -18,7 +18,7 @@ import type { RunFolder } from "../../src/dev/run-folder.js";
 import { localEnvironment } from "./built-cli.js";
 import { eventually, quiet, startTestCluster, stopTestCluster, testRunFolder } from "./cluster.js";
 import { filesBelow, KEY_NUMBERS, publicKeyOf, RELEASE_FIXTURES, writeKey } from "./release-fixtures.js";
-import { ledgersByGoal } from "./release-ledgers.js";
+import { ledgerFiles } from "./release-ledgers.js";
 import { builtRelease } from "./released.js";
 import { copyStateDirectory } from "./state-copy.js";
 
@@ -143,10 +143,10 @@ class Capture {
 
   /** Call it after save(), because the runs keep this process busy. */
   async saveLedgers(): Promise<void> {
-    if (!this.#isAtLeast(14)) return;
+    if (!this.#isAtLeast(15)) return;
     mkdirSync(join(this.output, "ledgers"));
-    for (const [goal, ledger] of await ledgersByGoal(this.project))
-      writeFileSync(join(this.output, `ledgers/${goal}.json`), ledger);
+    for (const [name, value] of await ledgerFiles(this.project))
+      writeFileSync(join(this.output, "ledgers", name), value);
   }
 
   /** Throws if the fixture is too large, or has a secret or one of the words, also inside a signed record. */

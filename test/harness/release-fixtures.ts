@@ -12,6 +12,19 @@ export const KEY_NUMBERS = { rotated: 11, operator: 9 };
 /** From release 0.14, a fixture has the file `ledgers/GOAL.json` for each of these. */
 export const LEDGER_GOALS = ["faulty", "near", "far", "rank", "spread", "crowding"];
 
+/** A ledger as JSON, with the fields that tell one file of `ledgers/` from another. */
+export interface StoredLedger {
+  marked?: StoredMove[];
+  move?: StoredMove;
+  replacing?: StoredMove[];
+}
+type StoredMove = { goal?: string; rankReason?: string };
+
+/** Returns the open moves, the oldest first. */
+export function movesIn({ replacing = [], move, marked = [] }: StoredLedger): StoredMove[] {
+  return [replacing, move ?? [], marked].flat();
+}
+
 export function publicKeyOf(number: number): string {
   return Buffer.from(identity(number).publicKey).toString("hex");
 }

@@ -5,6 +5,7 @@
  */
 import { readdirSync } from "node:fs";
 import { basename, join } from "node:path";
+import { gunzipSync } from "node:zlib";
 import { jest } from "@jest/globals";
 import { merkleRoot } from "../../../src/base/merkle.js";
 import { verifyProofFileOrThrow } from "../../../src/beacon/proofs/proof-file.js";
@@ -43,11 +44,13 @@ import {
 } from "../../../src/features/placement/targets/stored-failovers.js";
 import { readRoot, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "../../../src/features/signed-series.js";
 import { movesOf } from "../../../src/features/steering/api/placement/moves.js";
-import { encodeLedger, parseLedger } from "../../../src/features/steering/ledger.js";
+import { encodeLedger, type Ledger, parseLedger } from "../../../src/features/steering/ledger.js";
 import { noticesKey, readNotices } from "../../../src/features/steering/notices/stored-notices.js";
+import { readRebalancing, rebalancingKey } from "../../../src/features/steering/notices/stored-rebalancing.js";
 import { goalNamed } from "../../../src/features/steering/planner/goals.js";
 import { readWrittenPolicies } from "../../../src/features/steering/ranks/policies/written-policies.js";
 import { TargetHistory, targetHistoryKey } from "../../../src/features/steering/ranks/target-history.js";
+import { withArchive } from "../../../src/features/steering/round/history.js";
 import { VerifiedUsage } from "../../../src/features/traffic/bill/verify.js";
 import { verifyAndSummarizeDecision, verifyDecision } from "../../../src/policy/decision/decision-document.js";
 import type { DecisionRecord } from "../../../src/policy/decision/decision-record.js";
@@ -59,10 +62,18 @@ import { OBSERVATION_FILE, readObservations } from "../../../src/sidecar/disk/ob
 import { PIN_FILE, readPins } from "../../../src/sidecar/disk/pin-file.js";
 import { readOwnRotations, ROTATIONS_FILE } from "../../../src/sidecar/disk/rotation-files.js";
 import { HISTORY_FILE, readHistory } from "../../../src/sidecar/probe/links/history-file.js";
+import { HISTORY_STEP_MS, LinkHistory } from "../../../src/sidecar/probe/links/link-history.js";
 import { readUptimeLog, UPTIME_FILE } from "../../../src/sidecar/probe/links/uptime-file.js";
 import { readRoster, rosterKey } from "../../../src/sidecar/view/roster.js";
 import { ALLOW_LIST_FILE } from "../../../src/sidecar/watch/trust/allow-list-watch.js";
-import { KEY_NUMBERS, LEDGER_GOALS, publicKeyOf, RELEASE_FIXTURES } from "../../harness/release-fixtures.js";
+import {
+  KEY_NUMBERS,
+  LEDGER_GOALS,
+  movesIn,
+  publicKeyOf,
+  RELEASE_FIXTURES,
+  type StoredLedger,
+} from "../../harness/release-fixtures.js";
 import { Fixture } from "./fixture.js";
 
 /** A name that ends in a slash claims everything below it. The check gets the name of one file or key. */
@@ -85,10 +96,7 @@ const STATE_FILES: Reader[] = [
     OBSERVATION_FILE,
     ({ stateDir }) => expect(readObservations(stateDir).observations.map(({ peer }) => peer)).toContain("node-2"),
   ],
-  [
-    HISTORY_FILE,
-    ({ stateDir }) => expect([...(readHistory(stateDir).links.get("node-1 node-2") ?? [])].some(Boolean)).toBe(true),
-  ],
+  [HISTORY_FILE, expectLinkHistories],
   [
     UPTIME_FILE,
     ({ stateDir, capturedAtMs }) => {
@@ -350,24 +358,52 @@ const PLACEMENT_KEYS: Reader[] = [
   ],
 ];
 
-/** Each ledger has an open move for the goal in its file's name. */
-const LEDGERS = LEDGER_GOALS.map((goal): Reader => [
-  `ledgers/${goal}.json`,
-  (fixture, name) => {
-    const stored = fixture.json(name) as { move?: object; replacing?: object[]; actions: { what: string }[] };
-    const ledger = parseLedger(name, fixture.file(name));
-    const open = [stored.replacing ?? [], stored.move ?? []].flat();
-    expect(ledger.moves.map((move) => ({ ...move, kind: "rank" }))).toMatchObject(open);
-    expect(ledger.moves.map((move) => goalNamed(move.goal)?.name)).toContain(goal);
-    expect(ledger.actions).toMatchObject(stored.actions);
-    expect(parseLedger(name, Buffer.from(encodeLedger(ledger)))).toEqual(ledger);
-    // The web UI gets the job, the reason and the destination of these moves from their sentences.
-    const rows = movesOf([], ledger, new Map());
-    expect(rows).toHaveLength(stored.actions.filter(({ what }) => what === "followed").length);
-    for (const { label, reason, to } of rows)
-      expect(`${label} to ${to}: ${reason}`).toMatch(/^(shop\/)?job-\d to node-\d: (Its|Too) /);
-  },
-]);
+const EVACUATION = { goal: "faulty", isOffFaultyNode: true };
+
+/** Each ledger has open moves with these values, among others. */
+const OPEN_MOVES: Record<string, object[]> = {
+  ...Object.fromEntries(LEDGER_GOALS.map((goal) => [goal, [{ goal }]])),
+  phases: [{ phase: "replacing" }, { phase: "stopping" }, { phase: "marked", isStopped: false }],
+  evacuation: [{ ...EVACUATION, phase: "stopping" }],
+  "marked-evacuation": [{ ...EVACUATION, phase: "marked", isStopped: false }],
+};
+
+const LEDGERS: Reader[] = [
+  ...Object.entries(OPEN_MOVES).map(([file, moves]): Reader => [
+    `ledgers/${file}.json`,
+    (fixture, name) => {
+      const ledger = parseLedger(name, fixture.file(name));
+      expectWholeLedger(ledger, fixture.file(name));
+      expect(ledger.moves).toEqual(expect.arrayContaining(moves.map((move) => expect.objectContaining(move))));
+      expect(ledger.moves.filter(({ goal }) => goalNamed(goal) === undefined)).toEqual([]);
+      expect(parseLedger(name, Buffer.from(encodeLedger(ledger)))).toEqual(ledger);
+      const rows = movesOf([], ledger, new Map());
+      expect(rows).toHaveLength(ledger.actions.filter(({ allocationId }) => allocationId !== undefined).length);
+      // Release 0.14 stored the job, the reason and the destination of a move only in its sentences.
+      const expected =
+        fixture.release === "0.14" ? /^(shop\/)?job-\d to node-\d: (Its|Too) / : /^(shop\/)?job-\d to \S+: (?!unknown)/;
+      for (const { label, reason, to } of rows) expect(`${label} to ${to}: ${reason}`).toMatch(expected);
+    },
+  ]),
+  [
+    "ledgers/archive.gz",
+    (fixture, name) => {
+      const { actions } = JSON.parse(gunzipSync(fixture.file(name)).toString()) as { actions: object[] };
+      expect(actions.length).toBeGreaterThanOrEqual(50);
+      expect(withArchive(fixture.file(name), [])).toEqual(actions);
+    },
+  ],
+  [
+    "ledgers/rebalancing.json",
+    async (fixture, name) => {
+      const consul = await fixture.consul();
+      await consul.kvPut(rebalancingKey(DC), fixture.file(name));
+      const { rebalancing } = await readRebalancing(consul, DC);
+      expect(rebalancing).toEqual(fixture.json(name));
+      expect(rebalancing.report?.lines[0]).toMatch(/^IBRL has moved/);
+    },
+  ],
+];
 
 const READERS: Reader[] = [
   ...STATE_FILES.map(([name, check]): Reader => [`state/${name}`, check]),
@@ -395,6 +431,39 @@ test("each reader has data of some release", () => {
   const used = new Set(FIXTURES.flatMap(({ files, keys }) => [...files, ...keys]).map(readerOf));
   expect(READERS.filter((reader) => !used.has(reader)).map(([claims]) => claims)).toEqual([]);
 });
+
+/** Expects everything that was stored, except a move's `kind` and the counts of attempts of release 0.14. */
+function expectWholeLedger(ledger: Ledger, value: Buffer): void {
+  const ignored = ["version", "kind", "attempts", "rebalancing"];
+  const stored = JSON.parse(value.toString(), (key, field: unknown) =>
+    ignored.includes(key) ? undefined : field,
+  ) as StoredLedger & { following?: { stays: { allocationId: string; others?: string[] }[] } };
+  const { marked: _marked, move: _move, replacing: _replacing, following, ...rest } = stored;
+  const stays = following?.stays.flatMap(({ others = [], ...stay }) =>
+    [stay.allocationId, ...others].map((allocationId) => ({ ...stay, allocationId })),
+  );
+  expect(ledger).toMatchObject({
+    ...rest,
+    moves: movesIn(stored),
+    ...(following && { following: { ...following, stays } }),
+  });
+}
+
+/** Releases up to 0.15 have only inexact times. Each step has four bytes, and its first is the median from 10 µs in steps of 6 %. */
+function expectLinkHistories(fixture: Fixture, name: string): void {
+  const saved = readHistory(fixture.stateDir);
+  const history = new LinkHistory(saved);
+  const { links } = fixture.json(name) as { links: object };
+  expect([...history.all().links.keys()]).toEqual(Object.keys(links));
+  expect(Object.keys(links)).toContain("node-1 node-2");
+  for (const [key, bytes] of saved.links) {
+    const [a = "", b = ""] = key.split(" ");
+    const stored = [...bytes].filter((byte, i) => i % 4 === 0 && byte !== 0).map((byte) => 10 * 1.06 ** (byte - 1));
+    const day = history.daySeries(a, b, fixture.capturedAtMs + HISTORY_STEP_MS);
+    expect(stored).not.toEqual([]);
+    expect(day.flatMap((step) => step?.p50Us ?? [])).toEqual(stored);
+  }
+}
 
 function expectAllowList(value: Uint8Array): void {
   const { record, key } = accepted(verifyAllowList(value, DC)).signed;
