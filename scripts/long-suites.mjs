@@ -355,10 +355,10 @@ export const LONG_SUITES = [
   {
     name: "host-causes",
     purpose:
-      "Tests a rule in the OUTPUT chain, a blackhole route, a node without free ports, one that drops 40 % of new flows, " +
-      "and a download that fills the link between two zones.",
+      "Tests a rule in the OUTPUT chain, a blackhole route, a node without free ports or file descriptors, " +
+      "one that drops 40 % of new flows, and a download that fills the link between two zones.",
     needs: ["root"],
-    minutes: 5,
+    minutes: 7,
     alone: true,
     tests: long("host-causes"),
   },

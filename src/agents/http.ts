@@ -107,34 +107,38 @@ export type HttpClient = Pick<AgentHttp, keyof AgentHttp>;
 export class AgentHttp {
   /** The address contains no secret, so it can be logged. */
   readonly address: string;
-  #connectionPool: Agent;
+  /**
+   * A stream closes its connection, so it must not take one of the calls'. A host without a free port or file descriptor
+   * could not replace them.
+   */
+  #pools: Record<"calls" | "streams", Agent>;
   #tlsFingerprint: string;
 
   /** Reads the certificate files, and throws SettingsError if one cannot be used. It opens no connection. */
   constructor(private readonly options: HttpOptions) {
     this.address = displayAddress(options.address);
     this.#tlsFingerprint = tlsFingerprint(options);
-    this.#connectionPool = createPool(options);
+    this.#pools = createPools(options);
   }
 
   /** Reads the certificate files again if they have changed. Calls in progress go on. Throws SettingsError. */
   reloadTls(): void {
     const fingerprint = tlsFingerprint(this.options);
     if (fingerprint === this.#tlsFingerprint) return;
-    const replaced = this.#connectionPool;
-    this.#connectionPool = createPool(this.options);
+    const replaced = this.#pools.calls;
+    this.#pools = createPools(this.options);
     this.#tlsFingerprint = fingerprint;
     replaced.maxFreeSockets = 0;
     for (const socket of Object.values(replaced.freeSockets).flat()) socket?.destroy();
   }
 
   close(): void {
-    this.#connectionPool.destroy();
+    for (const pool of Object.values(this.#pools)) pool.destroy();
   }
 
   /** Sends the request and decodes the response. Rejects with an AgentError, also if the response is malformed. */
   async call<T>(call: HttpCall, decode: (result: HttpResponse) => T): Promise<T> {
-    const result = await this.#sendWithTimeout(call, (response) => this.#readBody(call, response));
+    const result = await this.#sendWithTimeout(call, this.#pools.calls, (response) => this.#readBody(call, response));
     return this.#decode(call, () => decode(result));
   }
 
@@ -151,28 +155,28 @@ export class AgentHttp {
    * stops iterating or the signal aborts.
    */
   stream(call: HttpCall): Promise<AsyncIterable<Uint8Array>> {
-    return this.#sendWithTimeout(call, async (response) => {
+    return this.#sendWithTimeout(call, this.#pools.streams, async (response) => {
       if (response.statusCode !== 200) await this.#readBody(call, response);
       return this.#streamBody(call, response);
     });
   }
 
-  #sendWithTimeout<T>(call: HttpCall, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
-    return sendRequest(() => this.#createRequest(call), call, use).catch((error: unknown) => {
+  #sendWithTimeout<T>(call: HttpCall, pool: Agent, use: (response: IncomingMessage) => Promise<T>): Promise<T> {
+    return sendRequest(() => this.#createRequest(call, pool), call, use).catch((error: unknown) => {
       if (!(error instanceof Interruption)) throw this.#connectionError(call, error);
       const late = `no complete answer from ${this.#route} within ${Math.round(call.timeoutMs)} ms`;
       throw this.#createError(call, error.code, error.code === "timeout" ? late : "aborted");
     });
   }
 
-  #createRequest({ method = "GET", path, query = {}, token }: HttpCall): ClientRequest {
+  #createRequest({ method = "GET", path, query = {}, token }: HttpCall, pool: Agent): ClientRequest {
     const { agent, address, basicAuth } = this.options;
     const { secure, host, port, socketPath, pathPrefix } = address;
     const search = new URLSearchParams(query).toString();
     const options = {
       protocol: secure ? "https:" : "http:",
       ...(socketPath === null ? { host, port } : { socketPath }),
-      agent: this.#connectionPool,
+      agent: pool,
       method,
       path: `${pathPrefix}${path}${search === "" ? "" : `?${search}`}`,
       headers: {
@@ -279,12 +283,12 @@ export class AgentHttp {
   }
 }
 
-function createPool({ agent, address, tls }: HttpOptions): Agent {
-  return connectionPool(address, {
-    keepAlive: true,
-    maxFreeSockets: MAX_FREE_SOCKETS,
-    ...(address.secure && tlsOptions(tls, agent.toUpperCase())),
-  });
+function createPools({ agent, address, tls }: HttpOptions) {
+  const ofTls = address.secure ? tlsOptions(tls, agent.toUpperCase()) : {};
+  return {
+    calls: connectionPool(address, { keepAlive: true, maxFreeSockets: MAX_FREE_SOCKETS, ...ofTls }),
+    streams: connectionPool(address, { keepAlive: false, ...ofTls }),
+  };
 }
 
 function tlsFingerprint({ tls }: HttpOptions): string {

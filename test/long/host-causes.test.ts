@@ -15,6 +15,8 @@ const whyNot = whyNoLab ?? missing("tc", "nft");
 const test = whyNot === null ? it.concurrent : testUnless(whyNot);
 const WITHIN = { timeoutMs: 180_000, everyMs: 3_000 };
 const TEST_TIMEOUT_MS = 900_000;
+/** This outlasts the sidecar's tasks of each minute, and its connections to Consul if each read of the agent's log cost one. */
+const SHORTAGE_MS = 200_000;
 const SINCE = String.raw`since \d\d:\d\d:\d\d UTC\.`;
 
 /** A lab of three has no fourth host. The first one is the reader. */
@@ -34,13 +36,22 @@ async function inLab(size: 3 | 4, options: LabOptions, run: (hosts: Hosts) => Pr
   }
 }
 
+async function statusOf(reader: Host): Promise<string> {
+  const { verdict, atMs } = await pageOf(reader);
+  const { look, suspect, proof, advice } = statusLineOf(verdict, atMs);
+  return `${look}: ${suspect} ${proof} ${advice}`;
+}
+
+async function expectLastingStatus(reader: Host, pattern: RegExp): Promise<void> {
+  for (const endMs = Date.now() + SHORTAGE_MS; Date.now() < endMs; await sleep(WITHIN.everyMs))
+    expect(await statusOf(reader)).toMatch(pattern);
+}
+
 /** Waits until the whole status line matches, and returns it. */
 async function expectStatus(reader: Host, pattern: RegExp): Promise<string> {
   const startMs = Date.now();
   const line = await eventually(async () => {
-    const { verdict, atMs } = await pageOf(reader);
-    const { look, suspect, proof, advice } = statusLineOf(verdict, atMs);
-    const text = `${look}: ${suspect} ${proof} ${advice}`;
+    const text = await statusOf(reader);
     expect(text).toMatch(pattern);
     return text;
   }, WITHIN);
@@ -80,7 +91,8 @@ test(
         for (let port = 50000; port <= 50063; port++) require("net").createServer().on("error", () => {}).listen(port, "0.0.0.0");
       }, 1000)`;
       await two.space.start("hog", process.execPath, "-e", hog);
-      await expectStatus(reader, /^degraded: .*host-2 has no free ephemeral ports\..*ip_local_port_range/);
+      const ports = /^degraded: .*host-2 has no free ephemeral ports\..*ip_local_port_range/;
+      await expectStatus(reader, ports);
       const { stderr } = await two.run("cluster", "metrics");
       console.log(stderr);
       expect(stderr).toContain("This host has no free ephemeral ports.");
@@ -89,6 +101,27 @@ test(
         async () => expect((await networkOf(reader.agent, two.name)).output).toContain("no free ephemeral"),
         WITHIN,
       );
+      await expectLastingStatus(reader, ports);
+    }),
+  TEST_TIMEOUT_MS,
+);
+
+test(
+  "a sidecar without free file descriptors keeps running, is named for that, and recovers",
+  () =>
+    inLab(3, {}, async ([reader, two]) => {
+      const { pid } = two.sidecar;
+      const prlimit = (...flags: string[]) => two.space.exec("prlimit", `--pid=${pid}`, ...flags);
+      const usual = (await prlimit("--nofile", "--output=SOFT", "--noheadings")).trim();
+      // Node.js keeps the descriptors below this limit for itself, so none of them comes free.
+      await prlimit("--nofile=8:");
+      const descriptors = /^degraded: .*host-2 has no free file descriptors for IBRL\..*ulimit -n/;
+      await expectStatus(reader, descriptors);
+      await expectLastingStatus(reader, descriptors);
+
+      await prlimit(`--nofile=${usual}:`);
+      await expectStatus(reader, /^(good|over): /);
+      expect([(await two.run("cluster", "metrics")).code, two.sidecar.pid]).toEqual([0, pid]);
     }),
   TEST_TIMEOUT_MS,
 );

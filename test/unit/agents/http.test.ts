@@ -6,6 +6,7 @@ import type { TLSSocket } from "node:tls";
 import { ConsulError } from "../../../src/agents/consul/api.js";
 import { consulSettingsFrom } from "../../../src/agents/consul/settings.js";
 import { AgentHttp } from "../../../src/agents/http.js";
+import { createServer as createPlainServer } from "../../../src/base/node/node-http.js";
 import { TestCa } from "../../harness/certificates.js";
 import { missing, testUnless } from "../../harness/needs.js";
 import { tempDir } from "../../harness/temp-dir.js";
@@ -52,5 +53,27 @@ test('AgentHttp.call: a failed connection says "cannot reach Consul", which the 
     await expect(http.call(call, ({ text }) => text)).rejects.toThrow("cannot reach Consul");
   } finally {
     http.close();
+  }
+});
+
+test("AgentHttp.stream: leaves the calls their open connection", async () => {
+  const server = createPlainServer((request, response) => {
+    response.write(String(request.socket.remotePort));
+    if (request.url !== "/log") response.end();
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  const settings = consulSettingsFrom({ CONSUL_HTTP_ADDR: `127.0.0.1:${(server.address() as AddressInfo).port}` });
+  const http = new AgentHttp({ agent: "Consul", ErrorType: ConsulError, ...settings });
+  const call = { operation: "port", needs: "", path: "/", timeoutMs: 10_000, maxBytes: 100 };
+  try {
+    const port = await http.call(call, ({ text }) => text);
+    for await (const chunk of await http.stream({ ...call, path: "/log" })) {
+      expect(Buffer.from(chunk).toString()).not.toBe(port);
+      break;
+    }
+    expect(await http.call(call, ({ text }) => text)).toBe(port);
+  } finally {
+    http.close();
+    server.close();
   }
 });
