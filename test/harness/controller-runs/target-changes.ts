@@ -42,10 +42,11 @@ export function generateTargetChange(seed: number): TargetChange {
   const random = seededRandom(seed + 2 ** 28);
   const atMs = between(4 * MINUTE_MS, 5 * MINUTE_MS, random);
   const isDnsName = random() < 0.65;
+  const jobs = new Map(base.groups.map(({ job }) => [job.id, { ...job, followsRanks: true }]));
   // Each group could move at once, so that only the leader's waits decide when the first one does.
   const groups = base.groups.slice(0, 3).map((group) => ({
     ...group,
-    job: { ...group.job, followsRanks: true },
+    job: jobs.get(group.job.id)!,
     count: 3,
     hasDistinctHosts: false,
     hasStandbys: false,

@@ -87,8 +87,11 @@ export async function readFollowProgress(
       const groups = new Map([...job.groups].filter(([, group]) => follows(group)));
       if (groups.size === 0) continue;
       const allocations = await nomad.allocations(name, { signal });
-      const running = allocations.filter((one) => one.isLive && one.status === "running" && groups.has(one.group));
-      const stays = staysByJob.get(jobKey(name))?.filter(({ group = "" }) => groups.has(group)) ?? [];
+      const live = allocations.filter((one) => one.isLive && groups.has(one.group));
+      const running = live.filter(({ status }) => status === "running");
+      // A moved allocation keeps its stay until the job's next check, which other jobs' moves can put off for long.
+      const isLive = ({ allocationId }: Stay) => live.some(({ id }) => id === allocationId);
+      const stays = staysByJob.get(jobKey(name))?.filter(isLive) ?? [];
       const progress = progressOf({ job, groups, running, stays, clients, ledger }, deps);
       const isPaused = stays.some((stay) => lagsBehind(stay) && stay.reason.code === "paused");
       all.push({ ...name, ...progress, isPaused, places: hashOf(running) });

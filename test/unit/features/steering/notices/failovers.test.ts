@@ -191,6 +191,12 @@ describe("Failovers with given places", () => {
       { jobs: { till: [4, 1, 2] }, stays: staying({ code: "better-nodes-taken" }) },
       ["No job needed to move."],
     ],
+    [
+      "only a stopped allocation still has a stay",
+      1,
+      { stays: staying({ code: "moving" }, "till-9") },
+      ["No job needed to move."],
+    ],
     ["no job follows", 1, { jobs: {} }, []],
     ["the ranks tie", 5, { jobs: { till: FAR }, ranks: [1, 1, 1, 1, 1, 1] }, behind(/planned no move/)],
     [
