@@ -9,7 +9,7 @@ import { root } from "./children.mjs";
 import { hashOf } from "./sources.mjs";
 
 const directory = join(root, "libatomic");
-const SOURCES = ["atomic.c", "exports.map"].map((name) => join(directory, name));
+const SOURCES = ["atomic.c", "exports.lds"].map((name) => join(directory, name));
 const TARGETS = {
   x64: ["--target=x86_64-linux-gnu"],
   // Outline atomics would call libgcc.
@@ -27,7 +27,7 @@ const COMPILER_FLAGS = [
 ];
 const LINKER_FLAGS = [
   "-fuse-ld=lld",
-  "-Wl,--no-undefined,--strip-all,-soname=libatomic.so.1,--version-script=exports.map",
+  "-Wl,--no-undefined,--strip-all,-soname=libatomic.so.1,--version-script=exports.lds",
 ];
 
 for (const [architecture, target] of Object.entries(TARGETS)) {
