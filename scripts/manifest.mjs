@@ -9,7 +9,7 @@ const FILE = "oclif.manifest.json";
 const path = join(root, FILE);
 
 if (existsSync(join(root, "dist/program"))) {
-  const expected = `${JSON.stringify(await createManifest(), null, 2)}\n`;
+  const expected = manifestText(await createManifest());
   if (!process.argv.includes("--check")) writeFileSync(path, expected);
   else if (!existsSync(path) || readFileSync(path, "utf8") !== expected) {
     fail(`${FILE} is out of date: run \`npm run generate\` and commit it`);
@@ -32,6 +32,12 @@ async function createManifest() {
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([id, command]) => [id, { ...command, usage: usageOf(command) }]);
   return { ...plugin.manifest, commands: Object.fromEntries(commands) };
+}
+
+/** Each command takes one line. Indentation would add 100 kB to the package, and to what oclif parses at each start. */
+function manifestText({ commands, version }) {
+  const lines = Object.entries(commands).map(([id, command]) => `${JSON.stringify(id)}:${JSON.stringify(command)}`);
+  return `{"version":${JSON.stringify(version)},"commands":{\n${lines.join(",\n")}\n}}\n`;
 }
 
 /** Lists only arguments and required flags. oclif's own line has every flag, and is wrong if one excludes several. */
