@@ -96,14 +96,6 @@ export const LONG_SUITES = [
     tests: long("restarts"),
   },
   {
-    name: "host-delay",
-    purpose:
-      "Updates four hosts from the last release, lets one sidecar run only 40 % of the time, and adds a millisecond to a host's links.",
-    needs: ["root"],
-    minutes: 6,
-    tests: long("host-delay"),
-  },
-  {
     name: "leaks",
     purpose:
       "Compares two heap snapshots of each thread of a sidecar and a leader. A retaining path that gains over 200 " +
@@ -123,21 +115,14 @@ export const LONG_SUITES = [
     env: { HYPERCORE_TEST_CHURN_MINUTES: "10" },
   },
   {
-    name: "laptop",
-    purpose: "Runs commands on a host without agents.",
-    needs: ["root"],
-    minutes: 1,
-    gate: true,
-    tests: long("laptop"),
-  },
-  {
     name: "how-to",
     purpose:
-      "Runs the code blocks of the how-to pages on a workstation with ACLs and mTLS, and a newcomer's pages on one of three machines.",
+      "Runs the code blocks of the how-to pages on a workstation with ACLs and mTLS, a newcomer's pages on one of " +
+      "three machines, and commands on a host without agents.",
     needs: ["root", "micromamba"],
-    minutes: 20,
+    minutes: 21,
     gate: true,
-    tests: long("how-to"),
+    tests: long("how-to", "laptop"),
   },
   {
     name: "ranks",
@@ -212,10 +197,9 @@ export const LONG_SUITES = [
     name: "rebalancing",
     purpose:
       "Cuts off a zone, and later drains each client, under two jobs that only `install --rebalance` selects. " +
-      "They must be even again within ten minutes, without a failed request behind Traefik, although the leader is killed. " +
-      "A third job leaves a client that loses packets, and returns after the repair.",
+      "They must be even again within ten minutes, without a failed request behind Traefik, although the leader is killed.",
     needs: ["root", "micromamba"],
-    minutes: 38,
+    minutes: 25,
     gate: true,
     tests: long("rebalancing"),
   },
@@ -311,10 +295,10 @@ export const LONG_SUITES = [
     name: "outages",
     purpose:
       "Tests full disks, a rebuilt node, a reloaded firewall, a dead Nomad client, and drained, purged and pruned " +
-      "clients.",
+      "clients. A rebalanced job leaves a client that loses packets, and returns after the repair.",
     needs: ["root", "micromamba"],
-    minutes: 60,
-    tests: long("outages"),
+    minutes: 75,
+    tests: long("outages", "faulty-client"),
   },
   {
     name: "pager",
@@ -346,28 +330,21 @@ export const LONG_SUITES = [
     name: "causes",
     purpose:
       "Tests a flapping carrier, a full send queue, a download and CRC errors side by side, and then blocked server " +
-      "ports, TCP faults, traces and the report.",
+      "ports, TCP faults, traces and the report. A node then gets a firewall rule and a blackhole route, runs out of " +
+      "ports and file descriptors, and drops 40 % of new flows.",
     needs: ["root"],
-    minutes: 13,
+    minutes: 20,
     alone: true,
-    tests: long("causes", "reach"),
-  },
-  {
-    name: "host-causes",
-    purpose:
-      "Tests a rule in the OUTPUT chain, a blackhole route, a node without free ports or file descriptors, " +
-      "one that drops 40 % of new flows, and a download that fills the link between two zones.",
-    needs: ["root"],
-    minutes: 7,
-    alone: true,
-    tests: long("host-causes"),
+    tests: long("causes", "reach", "host-causes"),
   },
   {
     name: "scans",
-    purpose: "Tests scans behind the kernel's rate limits, and beside sidecars of the last release.",
+    purpose:
+      "Tests scans behind the kernel's rate limits, and beside sidecars of the last release. It also tells a starved " +
+      "sidecar from a slow link.",
     needs: ["root"],
-    minutes: 25,
-    tests: long("paced-scans"),
+    minutes: 31,
+    tests: long("paced-scans", "host-delay"),
   },
   {
     name: "setup-faults",
@@ -441,19 +418,11 @@ export const LONG_SUITES = [
     name: "own-failures",
     purpose:
       "Revokes tokens, evicts a sidecar, stops the controllers and a Consul agent, and pauses moves after " +
-      "`hypercore install`. It checks the status line, a webhook and Prometheus.",
+      "`hypercore install`. It checks the status line, a webhook and Prometheus. A client that has missed " +
+      "its heartbeats must get its sidecar back.",
     needs: ["root", "micromamba"],
-    minutes: 65,
-    tests: long("own-failures"),
-  },
-  {
-    name: "missed-heartbeats",
-    purpose:
-      "Freezes Nomad clients until one returns with unavailable volumes. The status line and a message must name it, " +
-      "and first `hypercore install` and then the controllers must bring its sidecar back.",
-    needs: ["root", "micromamba"],
-    minutes: 12,
-    tests: long("missed-heartbeats"),
+    minutes: 77,
+    tests: long("own-failures", "missed-heartbeats"),
   },
   {
     name: "recovery",
