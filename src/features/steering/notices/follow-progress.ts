@@ -35,7 +35,7 @@ export interface JobProgress extends JobName {
   reason?: string;
   /** True if an allocation waits for the end of an operator's pause. */
   isPaused: boolean;
-  /** A hash of the clients that run the job's following groups. */
+  /** A hash of the clients of the job's following groups. A task that restarts does not change it. */
   places: string;
 }
 
@@ -94,7 +94,7 @@ export async function readFollowProgress(
       const stays = staysByJob.get(jobKey(name))?.filter(isLive) ?? [];
       const progress = progressOf({ job, groups, running, stays, clients, ledger }, deps);
       const isPaused = stays.some((stay) => lagsBehind(stay) && stay.reason.code === "paused");
-      all.push({ ...name, ...progress, isPaused, places: hashOf(running) });
+      all.push({ ...name, ...progress, isPaused, places: hashOf(live) });
     } catch (error) {
       if (!isRefusal(error)) throw error;
     }

@@ -4,6 +4,7 @@ import {
   failoversKey,
   parseFailovers,
 } from "../../../../src/features/placement/targets/stored-failovers.js";
+import { LOAN_KEY } from "../../../../src/features/steering/ranks/loans/mark.js";
 import { type JobSpec, LONGEST_MIN_HEALTHY_TIME_MS, MINUTE_MS } from "../generate.js";
 import type { ModelGroup } from "../model-nomad.js";
 import { isWorker, servesCallers } from "../registry.js";
@@ -97,17 +98,20 @@ export class Outcomes {
   #look(job: JobSpec, host: number): void {
     const { nomad, timeline } = this.world;
     const zone = this.world.zoneAround(host);
-    const best = zone.filter((node) => nomad.rankOf(node) === 1 && nomad.clients[node]?.isEligible);
+    const eligible = zone.filter((node) => nomad.rankOf(node) === 1 && nomad.clients[node]?.isEligible);
+    // The leader moves nothing to a client with a borrowed rank.
+    const best = eligible.filter((node) => !nomad.clients[node]?.meta.has(LOAN_KEY));
     const groups = this.#groupsOf(job).map((group) => {
       const { spec, count } = group;
       const live = nomad.live(group);
       const near = live.filter(({ placed }) => zone.includes(placed.client));
-      // Without the spread, the blocks let the runners-up share a group with the best clients.
+      // A single allocation may stay on a runner-up. Without the spread, so may a part of a larger group.
       const isRunnerUp = (node: number) =>
-        !spec.hasSpread && nomad.rankOf(node) === 2 && (near.length > 0 || count === 1);
+        nomad.rankOf(node) === 2 && (count === 1 || (!spec.hasSpread && near.length > 0));
       const inPlace = live.filter((one) => near.includes(one) || isRunnerUp(one.placed.client));
       const wanted = spec.hasSpread ? Math.ceil(count / 2) : count;
-      const possible = spec.hasDistinctHosts ? Math.max(1, best.length) : count;
+      // The leader never puts a whole group on one client.
+      const possible = Math.max(1, best.length) * (spec.hasDistinctHosts ? 1 : Math.max(1, count - 1));
       const healthy = near.filter((one) => one.isHealthy && (isWorker(one) || servesCallers(one, timeline.nowMs)));
       return { isNear: inPlace.length >= Math.min(wanted, possible), isAway: healthy.length < wanted };
     });

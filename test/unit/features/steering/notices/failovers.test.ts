@@ -27,6 +27,8 @@ interface World {
   more?: object;
   hosts?: string[];
   stays?: Stay[];
+  /** The ID of an allocation whose task is restarting. */
+  restarting?: string;
   /** The ranks of the six nodes. */
   ranks?: Rank[];
   isNearEligible?: boolean;
@@ -147,7 +149,7 @@ describe("Failovers with given places", () => {
         group: "web",
         clientId: `client-${node}`,
         isLive: true,
-        status: "running",
+        status: world.restarting === `${jobId}-${i}` ? "pending" : "running",
       }) as GroupAllocation;
     const failovers = new Failovers({
       consul,
@@ -246,6 +248,14 @@ describe("Failovers with given places", () => {
     await pass(1);
     Object.assign(world, { jobs: { till: last }, stays: [] });
     expect((await pass(6))?.outcome?.lines[0]).toBe(line);
+  });
+
+  test("does not say that a job has followed if only one of its tasks has restarted", async () => {
+    const world: World = { restarting: "till-1" };
+    const pass = await failOver(world);
+    await pass(1);
+    delete world.restarting;
+    expect((await pass(2))?.outcome?.lines).toEqual(["No job needed to move."]);
   });
 
   test("does not say that a job needed no move if it has left its clients and returned", async () => {
