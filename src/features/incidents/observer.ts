@@ -19,6 +19,7 @@ import { UnannouncedRestarts } from "./notify/unannounced-restarts.js";
 import { endOnLinks, type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
 import { OutageLabels } from "./notify/outage-labels.js";
 import { Restarts } from "./restarts.js";
+import { SeenCauses } from "./seen-causes.js";
 import { SideEffectWaits } from "./side-effects.js";
 import { SustainedLoss } from "./sustained-loss.js";
 import type { WriterDeps } from "./writer.js";
@@ -36,6 +37,7 @@ export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): Wr
   const agentRestarts = new AgentRestarts();
   const unannouncedRestarts = new UnannouncedRestarts();
   const loss = new SustainedLoss();
+  const seenCauses = new SeenCauses();
   const restarts = new Restarts();
   const labels = new OutageLabels({ consul: core.agents.consul, clock });
   return async (signal) => {
@@ -52,7 +54,7 @@ export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): Wr
       ...loss.update(verdict.faults, links, nowMs).map((fault) => labels.label(fault, verdict.lostZones)),
       ...rekeyed.map(({ node }) => newKeyFault(node, nodes, nowMs)),
     ];
-    const ended = checkedAgainst(nodes, endedFaultsOf(verdict));
+    const ended = checkedAgainst(nodes, endedFaultsOf(verdict)).map(seenCauses.update(present, nowMs));
     // A node with a new key is back, which ends its outage.
     const others = [...rekeyed, ...(verdict.watchedHosts ?? [])].map(({ node }) => node);
     const measured = new Set([...namesOf(nodes.filter(isMeasured)), ...others]);

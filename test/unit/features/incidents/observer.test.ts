@@ -1,4 +1,5 @@
 import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
+import { adviceText } from "../../../../src/beacon/diagnosis/wording.js";
 import type { Incident } from "../../../../src/beacon/incidents/incident.js";
 import { withDueMessage, withSentCount } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText } from "../../../../src/beacon/incidents/wording.js";
@@ -96,6 +97,32 @@ describe("clusterObserver with trackIncidents, on a simulated network", () => {
     const { incidents } = await play(place, [...phases, [0, 120]]);
     expect(incidents).toMatchObject([{ finding: { worst: { isEarly: false } } }]);
     expect(Math.abs(incidents[0]!.finding.worst!.lossRatio / lossRatio - 1)).toBeLessThan(0.3);
+  });
+
+  test("keeps the cause of a fault that ends before it is located, and does not give it to a later one", async () => {
+    const network = new SimulatedNetwork(4, 1);
+    const { time } = network;
+    const observe = observerOf(() => network.views(), time);
+    const pass = async (seconds: number) => {
+      for (let atS = 5; atS < seconds; atS += 5) {
+        await time.pass(5_000);
+        await observe(new AbortController().signal);
+      }
+      return (await observe(new AbortController().signal))!.ended.map(({ finding }) => adviceText(finding));
+    };
+    const cutLink = async () => {
+      network.impairment = ({ from, to }) => (from * to === 8 ? undefined : 0);
+      await pass(50);
+      network.impairment = () => 0;
+      delete network.host(2).stateFields.counters;
+      return pass(150);
+    };
+    await pass(60);
+    const cause = { counter: "own-firewall", peer: "host-4", count: 17, sinceMs: time.nowMs(), untilMs: time.nowMs() };
+    network.host(2).stateFields.counters = { read: [], causes: [cause] };
+    const named = expect.stringMatching(/^The firewall of host-2 has refused to send 17 packets to host-4/);
+    expect(await cutLink()).toEqual([named]);
+    expect(await cutLink()).toEqual([named, expect.stringMatching(/^Check the path between them/)]);
   });
 
   test("sends one message for a node whose links confirm a small loss minutes apart", async () => {
