@@ -298,28 +298,33 @@ function adviceWhenGood(tested: LinkTestSummary, { rises }: ClusterHealth): stri
 /** For some minutes after a reboot, the bound still counts the probes to the dead node, and proves nothing. */
 const MAX_STATED_LOSS_RATIO = 0.2;
 
-/** Says which tests ran and which did not. `beyondScope` names what the sidecars never test. */
-function testedText(tested: LinkTestSummary, beyondScope: readonly string[] = []): string {
+/** Says which tests ran and which did not. */
+function testedSentences(tested: LinkTestSummary, { isRaftWatched }: ClusterHealth): string[] {
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`MTU ${packetBytes}`, `ECMP (${pluralize(paths ?? 0, "flow")})`];
-  const gaps = [...(scans.length > 0 ? [] : ["MTU", "ECMP"]), ...(tcp ? [] : ["TCP"]), ...beyondScope];
+  const gaps = [
+    ...(scans.length > 0 ? [] : ["MTU", "ECMP"]),
+    ...(tcp ? [] : ["TCP"]),
+    ...NEVER_TESTED,
+    ...(isRaftWatched ? [] : ["Raft"]),
+  ];
   const loss = `loss below ${percentBoundText(maxLossRatio)}`;
   const passed = [
     ...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []),
     ...scans,
     ...(tcp ? ["TCP handshakes"] : []),
   ];
-  return joinSentences([
-    passed.length > 0 ? `Checks passed: ${passed.join(", ")}.` : undefined,
-    gaps.length > 0 ? `Not tested: ${gaps.join(", ")}.` : undefined,
-    scans.length > 0 && unscanned > 0 ? `Not tested on ${pluralize(unscanned, "link")}: MTU, ECMP, TCP.` : undefined,
-  ]);
+  return [
+    ...(passed.length > 0 ? [`Checks passed: ${passed.join(", ")}.`] : []),
+    `Not tested: ${gaps.join(", ")}.`,
+    ...(scans.length > 0 && unscanned > 0 ? [`Not tested on ${pluralize(unscanned, "link")}: MTU, ECMP, TCP.`] : []),
+  ];
 }
 
-function basisText(tested: LinkTestSummary, { isRaftWatched }: ClusterHealth): string {
+function basisText(tested: LinkTestSummary, verdict: ClusterHealth): string {
   const { slowest, farNode } = tested;
   return joinSentences([
-    testedText(tested, [...NEVER_TESTED, ...(isRaftWatched ? [] : ["Raft"])]),
+    ...testedSentences(tested, verdict),
     slowest && !farNode ? `Slowest link: ${timeText(slowest.rttUs)}, ${slowest.from} to ${slowest.to}.` : undefined,
   ]);
 }
@@ -343,7 +348,7 @@ export function statusHeaderLines(
   const lost = verdict.faults.filter((fault) => fault.lost && (fault.silence || verdict.missed.length <= 2));
   const named = new Set(lost.map(({ node }) => node));
   const more = [
-    look === "good" && verdict.tested !== undefined ? testedText(verdict.tested) : "",
+    ...(look === "good" && verdict.tested !== undefined ? testedSentences(verdict.tested, verdict) : []),
     ...outageLines(
       silent.filter((one) => !verdict.silent.includes(one)),
       nowMs,

@@ -825,10 +825,12 @@ describe("statusHeaderLines", () => {
   const headerFor = (inputs: ClusterHealthInputs) =>
     statusHeaderLines({ ...inputs, verdict: clusterHealthOf(inputs) }, { columns: 80, color: false });
 
-  test("gives a good cluster one line, and one for what was tested", () => {
+  test("gives a good cluster one line, and then says what was tested and what was not", () => {
     expect(headerFor(cluster())).toEqual([
       "All 10 links are good. 5 nodes reach each other as usual.",
       "Checks passed: loss below 0.5 %, MTU 1500, ECMP (32 flows), TCP handshakes.",
+      "Not tested: large transfers, bandwidth, other addresses and ports, containers'",
+      "bridges, overlays, other datacenters, Raft.",
     ]);
   });
 
