@@ -137,7 +137,7 @@ function faultRows(fault: Fault | Incident, { nodes, verdict, nowMs }: ReportInp
     Where: [whereText(finding, named), lastRoutersText(finding)],
     When: [whenText(incident ?? finding, aboutText(finding), nowMs)],
     Measured: [
-      worst && `${incident === undefined || present ? "Now" : "Measured"}, ${link}: ${linkIssueText(worst)}.`,
+      worst && `${incident === undefined || present ? "Now" : "During the fault"}, ${link}: ${linkIssueText(worst)}.`,
       ...directionLines(finding, named),
       incident && !present && worst?.kind === "loss" && lossBasisText(incident),
       worst?.kind === "some-paths" && "The percentage of affected flows is a rough estimate, based on a sample.",

@@ -56,15 +56,20 @@ export const servedFields = {
 /** The name of a row in planner/goals.ts. Release 0.13 stored none, nor did 0.15 for a move off an ineligible node. */
 const goal = lenient(text);
 
-/** Describes an allocation that is being moved off its node. */
-export type StoredMove = RecordOf<typeof moveFields>;
-const moveFields = {
+/** Says which allocation a move stops, and when the move began. */
+const stopFields = {
   node: text,
   namespace: text,
   jobId: text,
   group: text,
   allocationId: text,
   atMs: count,
+};
+
+/** Describes an allocation that is being moved off its node. */
+export type StoredMove = RecordOf<typeof moveFields>;
+const moveFields = {
+  ...stopFields,
   /** True once Nomad shows the allocation as stopped. */
   isStopped: flag,
   /** The time at which the leader first saw that the allocation's tasks had ended. */
@@ -209,15 +214,10 @@ export interface Refusal extends LedgerAction {
 type Failure = RecordOf<typeof failureFields>;
 const failureFields = { atMs: count, jobId: text };
 
-/** A failed replacement for which optional moves wait (moves/repairs.ts). It outlasts its move, whose fields come first. */
+/** A failed replacement for which optional moves wait (moves/repairs.ts). It outlasts its move. */
 export type Repair = RecordOf<typeof repairFields>;
 const repairFields = {
-  node: text,
-  namespace: text,
-  jobId: text,
-  group: text,
-  allocationId: text,
-  atMs: count,
+  ...stopFields,
   served: optional(object(servedFields)),
   failedAtMs: count,
   /** The job's version when the leader first read it after the failure. */

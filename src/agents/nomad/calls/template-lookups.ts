@@ -103,7 +103,7 @@ class ActionReader {
     const rest = tokens.filter((token) => !KEYWORDS.has(token));
     const assignment = rest.findIndex((token) => token === ":=" || token === "=");
     const value = this.#evaluate(rest.slice(assignment + 1));
-    // Of the two variables of a `range`, the second gets the elements.
+    // In `range $index, $name := …`, only the last variable gets the list's elements.
     const variable = rest[assignment - 1];
     if (variable !== undefined)
       this.#variables.set(variable, bounded([...(this.#variables.get(variable) ?? []), ...value]));

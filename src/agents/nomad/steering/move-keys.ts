@@ -3,7 +3,10 @@ import { stringMap } from "../decode.js";
 import * as json from "../../../base/json/json-fields.js";
 import type { Doubt } from "./stateless.js";
 
-/** A job sets this key in its `meta` to "true" to leave the nodes that IBRL has made ineligible, or to "false" to stay although it is rebalanced. */
+/**
+ * A job sets this key in its `meta` to "true" to leave the nodes that IBRL has made ineligible, or to "false" to stay
+ * although it is rebalanced.
+ */
 export const LEAVE_BAD_HOSTS_META_KEY = "ibrl_leave_bad_hosts";
 /** A job sets this key in its `meta` to "true" to have its allocations moved to nodes with a better rank. */
 export const FOLLOW_META_KEY = "ibrl_follow_ranks";

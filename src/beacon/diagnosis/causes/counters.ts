@@ -22,7 +22,7 @@ export function withCounters<Finding extends Place & { worst?: LinkIssue; sinceM
     if (report === undefined) return [];
     const causes = report.causes
       .filter((cause) => cause.untilMs >= sinceMs - START_TOLERANCE_MS)
-      // Refused sends explain only their own link. Their count can be younger than the fault, as after a restart.
+      // Refused sends explain only their own link, whenever their count began, because a restart resets it.
       .filter(({ peer, ...cause }) =>
         peer === undefined ? cause.sinceMs <= sinceMs + RISE_WINDOW_MS : endsOf(worst).includes(peer),
       )

@@ -129,7 +129,7 @@ export class MoveTracker {
     };
   }
 
-  /** Rejects only until the move's deadline, so that an unreadable job takes a place among the moves no longer than an unhealthy one. */
+  /** Rejects only until the move's deadline. After that, an unreadable job is treated like an unhealthy one. */
   async #read<Move extends StoredMove>(
     before: Move,
     signal: AbortSignal,

@@ -1,5 +1,5 @@
 /** Says how far the jobs that follow some policies have come toward their target, by where their allocations run. */
-import { createHash } from "node:crypto";
+import { hash } from "node:crypto";
 import { isRefusal } from "../../../agents/nomad/api.js";
 import { jobKey, type JobName } from "../../../agents/nomad/job-name.js";
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
@@ -152,5 +152,5 @@ function reasonAway(name: string, group: MovableGroup, facts: Facts, { targetOf 
 
 function hashOf(allocations: readonly GroupAllocation[]): string {
   const places = allocations.map(({ group, clientId }) => `${group} ${clientId}`).sort();
-  return createHash("sha256").update(places.join()).digest("hex").slice(0, 8);
+  return hash("sha256", places.join()).slice(0, 8);
 }

@@ -29,14 +29,13 @@ import { JobClients } from "./jobs/job-clients.js";
 import {
   type Cluster,
   followModeOf,
+  hasAnyMode,
   isSingle,
-  leaveModeOf,
   movableAllocations,
   nameOf,
   NO_POLICY,
   policiesOf,
   type MovableAllocation,
-  rebalanceModeOf,
 } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
@@ -169,7 +168,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   isLeftAlone(repair: Repair, job?: MovableJob): boolean {
     const selection = this.deps.selection?.() ?? NO_SELECTION;
     const group = job && withSelection(job, selection).groups.get(repair.group);
-    const hasNoMode = group !== undefined && !(followModeOf(group) ?? rebalanceModeOf(group) ?? leaveModeOf(group));
+    const hasNoMode = group !== undefined && !hasAnyMode(group);
     return hasNoMode || selectJob(selection, repair) === "excepted";
   }
 
@@ -248,7 +247,8 @@ export class MovePlanner implements MoveSearch, MoveJudge {
 
   /**
    * A job that follows the ranks or runs on an ineligible node needs its check, because its moves can be urgent. Any other
-   * job is skipped while it rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next free place at once.
+   * job is skipped while it rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next
+   * free place at once.
    */
   #needsCheck(name: JobName, past: PastMoves): boolean {
     const job = this.#jobs.cached(name);

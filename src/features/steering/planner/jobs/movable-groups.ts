@@ -60,7 +60,10 @@ function isAsked({ hasRebalanceKey, selection }: MovableGroup): boolean {
   return hasRebalanceKey || selection === "selected";
 }
 
-/** Says whether the group leaves the nodes that IBRL has made ineligible. Rebalancing includes that, unless the group leaves by its ranks. */
+/**
+ * Says whether the group leaves the nodes that IBRL has made ineligible. Rebalancing includes that, unless the group leaves
+ * by its ranks.
+ */
 export function leaveModeOf(group: MovableGroup): MoveMode | undefined {
   const { leavesBadHosts, rebalanceMode, count, minHealthy } = group;
   if (leavesBadHosts !== undefined) return leavesBadHosts ? "true" : undefined;
@@ -95,6 +98,11 @@ export function isConsidered(job: MovableJob, group: MovableGroup): boolean {
 /** Such a group never moves, but its owner learns why it stays uneven. */
 function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
   return job.isService && rebalanceModeOf(group) !== undefined && tieToNode(group) !== undefined;
+}
+
+/** Returns true if IBRL may move the group for any goal, if only in a dry run. */
+export function hasAnyMode(group: MovableGroup): boolean {
+  return (followModeOf(group) ?? rebalanceModeOf(group) ?? leaveModeOf(group)) !== undefined;
 }
 
 export function isSingle({ group }: MovableAllocation): boolean {

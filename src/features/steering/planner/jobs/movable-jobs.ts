@@ -7,7 +7,7 @@ import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { NO_SELECTION, type Selection, withSelection } from "../../../../agents/nomad/steering/selection.js";
 import type { Clock } from "../../../../runtime/clock.js";
 import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../../moves/job-turns.js";
-import { followModeOf, leaveModeOf, rebalanceModeOf } from "./movable-groups.js";
+import { hasAnyMode } from "./movable-groups.js";
 
 export interface MovableJobsDeps {
   nomad: Pick<NomadSteering, "movableJobs" | "job">;
@@ -78,10 +78,7 @@ export class MovableJobs {
   /** Returns true also for a job that has not been read yet. */
   #mayMove(name: JobName): boolean {
     const groups = this.#jobs.get(jobKey(name))?.groups.values();
-    return (
-      groups === undefined ||
-      [...groups].some((group) => followModeOf(group) ?? rebalanceModeOf(group) ?? leaveModeOf(group))
-    );
+    return groups === undefined || [...groups].some(hasAnyMode);
   }
 
   async #read(name: JobName, signal: AbortSignal): Promise<MovableJob> {
