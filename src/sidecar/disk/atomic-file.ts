@@ -5,6 +5,7 @@
 import { randomBytes } from "node:crypto";
 import * as nodeFs from "node:fs";
 import { dirname, join, resolve } from "node:path";
+import { RESOURCE_BY_ERROR, resourceAdvice } from "../../beacon/diagnosis/causes/shortages.js";
 import { isNotInFuture } from "../../beacon/records/record.js";
 import * as json from "../../base/json/json-fields.js";
 import type { Field } from "../../base/fields.js";
@@ -126,12 +127,12 @@ export function readPrivateFile(path: string, fs: FileSystem = nodeFs): string |
   try {
     fd = fs.openSync(path, O_RDONLY | O_NOFOLLOW);
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException;
+    const { code } = error as NodeJS.ErrnoException;
     if (code === "ENOENT" || code === "ENOTDIR") return null;
     if (code === "ELOOP") {
       throw new StateError("symlink", path, "is a symbolic link", "Replace it with the file itself.");
     }
-    throw new StateError("unreadable", path, message, RUN_AS_OWNER_ADVICE, { cause: error });
+    throw unreadableError(path, error);
   }
   try {
     const stat = fs.fstatSync(fd);
@@ -202,9 +203,8 @@ export function listDirectory(directory: string): string[] {
   try {
     return nodeFs.readdirSync(directory).sort();
   } catch (error) {
-    const { code, message: found } = error as NodeJS.ErrnoException;
-    if (code === "ENOENT") return [];
-    throw new StateError("unreadable", directory, found, RUN_AS_OWNER_ADVICE, { cause: error });
+    if ((error as NodeJS.ErrnoException).code === "ENOENT") return [];
+    throw unreadableError(directory, error);
   }
 }
 
@@ -217,15 +217,24 @@ export function makeStateDir(path: string): void {
   }
 }
 
+function unreadableError(path: string, error: unknown): StateError {
+  const { code, message } = error as NodeJS.ErrnoException;
+  return new StateError("unreadable", path, message, hostAdvice(code) ?? RUN_AS_OWNER_ADVICE, { cause: error });
+}
+
 function unwritableError(path: string, error: unknown): StateError {
   const { code, message } = error as NodeJS.ErrnoException;
-  const fix =
-    code === "ENOSPC" || code === "EDQUOT"
-      ? "Free space on that disk."
-      : code === "EROFS"
-        ? "The file system is read-only. Mount it writable, or choose another directory with --state-dir."
-        : `${RUN_AS_OWNER_ADVICE} Or choose another directory with --state-dir.`;
+  const fix = hostAdvice(code) ?? `${RUN_AS_OWNER_ADVICE} Or choose another directory with --state-dir.`;
   return new StateError("unwritable", path, `cannot be written (${message})`, fix, { cause: error });
+}
+
+/** Returns advice if the error is one of the host or its disk, and not of the directory's permissions. */
+function hostAdvice(code = ""): string | undefined {
+  if (code === "ENOSPC" || code === "EDQUOT") return "Free space on that disk.";
+  if (code === "EROFS")
+    return "The file system is read-only. Mount it writable, or choose another directory with --state-dir.";
+  const resource = RESOURCE_BY_ERROR[code];
+  return resource && resourceAdvice(resource);
 }
 
 /** A StateError is a problem with a file in the state directory. `fix` tells the operator what to do. */

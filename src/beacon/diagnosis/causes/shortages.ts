@@ -44,7 +44,11 @@ export const RESOURCE_BY_ERROR: Readonly<Record<string, Resource>> = {
 export function shortageAdvice(errorText: string): string | undefined {
   const [, code = ""] = /\bconnect (E[MN]FILE|EADDRNOTAVAIL(?= \d+\.))/.exec(errorText) ?? [];
   const resource = RESOURCE_BY_ERROR[code];
-  return resource && `This host has no ${SHORTAGES[resource].lacks}. ${SHORTAGES[resource].cure}`;
+  return resource && resourceAdvice(resource);
+}
+
+export function resourceAdvice(resource: Resource): string {
+  return `This host has no ${SHORTAGES[resource].lacks}. ${SHORTAGES[resource].cure}`;
 }
 
 export function shortageWords(node: string, resource: Resource): CauseWords {

@@ -16,6 +16,7 @@ import { join } from "node:path";
 import {
   type FileSystem,
   makeStateDir,
+  readPrivateFile,
   removeStaleTemporaryFiles,
   StateError,
   writeAtomically,
@@ -113,6 +114,8 @@ describe("loadOrCreateIdentity", () => {
   test.each([
     ["ENOSPC", "Free space on that disk"],
     ["EROFS", "Mount it writable"],
+    ["EMFILE", "Raise IBRL's limit on open files"],
+    ["ENFILE", "raise fs.file-max"],
     ["EACCES", "Run this as the user that the directory belongs to"],
   ])("throws on %s instead of using an unsaved key", (code, fix) => {
     const fs = failingAt(0, code);
@@ -120,6 +123,18 @@ describe("loadOrCreateIdentity", () => {
     expect(error).toMatchObject({ code: "unwritable", path: keyFile() });
     expect(error.message).toContain(fix);
     expect(existsSync(keyFile())).toBe(false);
+  });
+
+  test.each([
+    ["EMFILE", "Raise IBRL's limit on open files"],
+    ["EACCES", "Run this as the user that the directory belongs to"],
+  ])("gives the advice for %s if a file cannot be opened", (code, fix) => {
+    const openSync = () => {
+      throw Object.assign(new Error(code), { code });
+    };
+    const error = stateErrorOf(() => readPrivateFile(keyFile(), { ...nodeFs, openSync }));
+    expect(error.code).toBe("unreadable");
+    expect(error.fix).toContain(fix);
   });
 
   test("uses the key of a concurrent start instead of overwriting it", () => {
