@@ -180,9 +180,11 @@ function faultyLinksText(group: Group<Finding>, verdict: ClusterHealth): string 
       ? group.flatMap((finding) => finding.nodes)
       : nodes.filter((node) => scope === "link" && group.every((finding) => finding.nodes.includes(node)));
   const own = faulty.filter(({ from, to }) => ends.includes(from.name) || ends.includes(to.name)).length;
-  const where = `${own === faulty.length ? "all" : own} with ${ends.length > 2 ? "one of these nodes" : ends.join(" or ")}`;
-  const count = `${faulty.length} of ${pluralize(verdict.allLinks, "link")}`;
-  return `${count} ${faulty.length === 1 ? "is" : "are"} ${level}${own === 0 ? "" : `, ${where} at one end`}.`;
+  const where = `with ${ends.length > 2 ? "one of these nodes" : ends.join(" or ")} at one end`;
+  const count = `${faulty.length} of ${pluralize(verdict.allLinks, "link")} ${faulty.length === 1 ? "is" : "are"} ${level}`;
+  if (own === 0) return `${count}.`;
+  if (faulty.length === 1) return `${count}, ${where}.`;
+  return `${count}, ${own === faulty.length ? "all" : own} ${where}.`;
 }
 
 /** Says what is known about the links that are not faulty, unless more than the `named` ones are faulty. */

@@ -472,6 +472,14 @@ describe("statusLineOf: two nodes with the same fault", () => {
   });
 });
 
+describe("statusLineOf: a node with one faulty link", () => {
+  test("names the node at that link's end, without saying all", () => {
+    const health = clusterHealthOf(cluster({ faults: all(slow, "1-3", "2-3", "3-4", "3-5") }));
+    const { proof } = statusLineOf({ ...health, bad: health.bad.slice(0, 1) }, NOW_MS);
+    expect(proof).toMatch(/^1 of 10 links is bad, with node-3 at one end\./);
+  });
+});
+
 describe("statusLineOf: nodes that vanish", () => {
   test("calls nodes that vanish together cut off, and a node that died earlier down", () => {
     const nodes = { 2: down("02:00:00"), 4: down("03:12:00"), 5: down("03:12:04") };
