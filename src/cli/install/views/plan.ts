@@ -126,7 +126,8 @@ function workOf(plan: Plan, { differs, isNewProgram, nodeJsDownloads }: PlanDeta
 
 function jobLines(plan: Plan, details: PlanDetails, ifNew: NewLines): Line[] {
   const { survey, controllers, volumeTask, maxParallel } = plan;
-  const { differs, nodeJsDownloads } = details;
+  const { differs, isNewProgram, nodeJsDownloads } = details;
+  const update = differs.sidecar || isNewProgram ? "The update" : "If the program differs, the update";
   const unchanged = nodeJsDownloads.length === 0 ? "unchanged" : "updated if the program differs";
   const jobLine = (role: TokenRole, exists: boolean, contentOf: (plan: Plan) => string) => {
     const [content] = exists ? ifNew((one) => [contentOf(one)]) : [contentOf(plan)];
@@ -139,7 +140,7 @@ function jobLines(plan: Plan, details: PlanDetails, ifNew: NewLines): Line[] {
     jobLine("sidecar", survey.ownsSidecarJob, sidecarJobContent),
     (controllers > 0 || volumeTask !== "none") && jobLine("controller", survey.ownsControllerJob, controllerJobContent),
     survey.ownsSidecarJob && added > 0 && `The run starts a sidecar on ${pluralize(added, "client")} without one.`,
-    restarts > 0 && `The update restarts ${pluralize(restarts, "sidecar")}, ${maxParallel} at a time.`,
+    restarts > 0 && `${update} restarts ${pluralize(restarts, "sidecar")}, ${maxParallel} at a time.`,
     plan.endsPlacement && "The controllers stop, and all ranks are removed.",
   ];
 }

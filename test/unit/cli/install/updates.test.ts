@@ -253,6 +253,11 @@ describe("planText: an update", () => {
     );
   });
 
+  test("announces a restart only as possible while the programs cannot be compared", () => {
+    const { text } = planned(cluster, { details: { nodeJsDownloads: ["x64"], differs: {} } });
+    expect(text).toContain("If the program differs, the update restarts 3 sidecars");
+  });
+
   test.each<{ flags: Flags; shown: RegExp; hidden: string }>([
     {
       flags: { ports: { grpc: 8_100, http: undefined, probe: undefined } },
