@@ -254,7 +254,9 @@ describe("planText: an update", () => {
   });
 
   test("announces a restart only as possible while the programs cannot be compared", () => {
-    const { text } = planned(cluster, { details: { nodeJsDownloads: ["x64"], differs: {} } });
+    const { text } = planned(cluster, {
+      details: { nodeJsDownloads: ["x64"], differs: { sidecar: false, controller: false } },
+    });
     expect(text).toContain("If the program differs, the update restarts 3 sidecars");
   });
 
