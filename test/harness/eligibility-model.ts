@@ -290,7 +290,7 @@ export class EligibilityModel {
   #marker(): Marker {
     const log = (fields: unknown, message?: string) => void this.log.push(`${message} ${JSON.stringify(fields)}`);
     return new Marker({
-      consul: this.marks,
+      consul: Object.assign(this.marks, this.#nodeReads()),
       nomad: this.nomad(),
       pause: this.pause,
       clock: this.time,
@@ -303,6 +303,10 @@ export class EligibilityModel {
   }
 
   health(): HealthReader {
+    return new HealthReader({ consul: this.#nodeReads(), nomad: this.nomad(), clock: this.time });
+  }
+
+  #nodeReads() {
     const nodeServices = async (node: string) =>
       this.#allocations()
         .filter(({ clientId }) => this.mayReadServices && this.clients.get(clientId)?.consulNode === node)
@@ -318,7 +322,7 @@ export class EligibilityModel {
         }),
       ),
     ];
-    return new HealthReader({ consul: { nodeChecks, nodeServices }, nomad: this.nomad(), clock: this.time });
+    return { nodeChecks, nodeServices };
   }
 
   #allocations(): ModelAllocation[] {

@@ -46,14 +46,11 @@ export function startMover(running: RunningCluster, scheduler: Scheduler, behavi
   const nomad = nomadOf(running, scheduler, stops, behaviour);
   const logger = { info: () => {}, warn: () => {} };
   // The jobs declare no checks.
-  const health = new HealthReader({
-    nomad,
-    consul: { nodeChecks: async () => [], nodeServices: async () => [] },
-    clock,
-  });
+  const consul = Object.assign(new ModelMarks(), { nodeChecks: async () => [], nodeServices: async () => [] });
+  const health = new HealthReader({ nomad, consul, clock });
   const dependents = new DependentJobs({ nomad, clock });
   const pause = { isPaused: false, allowsMoves: async () => true };
-  const marker = new Marker({ consul: new ModelMarks(), nomad, pause, clock, logger });
+  const marker = new Marker({ consul, nomad, pause, clock, logger });
   const stopping = new AbortController();
   const ended = new RoundLoop({
     metrics: { setStays: () => {}, setMoves: () => {} },

@@ -4,8 +4,10 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { maintenanceCheckId } from "../../../src/agents/consul/marks.js";
 import type { Program } from "../../../src/dev/binaries/program.js";
 import type { JobExplanation } from "../../../src/features/steering/explain/job-explanation.js";
+import { serviceIdPrefix } from "../../../src/features/steering/health/registries.js";
 import { eventually, failureDiagnostics, SHIPPED_RULES } from "../cluster.js";
 import { InstallLab } from "../install-lab.js";
 import type { Allocation } from "../job-lab.js";
@@ -31,6 +33,7 @@ interface ListedAllocation extends LabAllocation {
 
 export class ShapeLab extends InstallLab {
   #caller: Caller | undefined;
+  readonly #lostMarks = new Map<string, Promise<void>>();
 
   constructor(
     nomad: Program,
@@ -95,6 +98,33 @@ export class ShapeLab extends InstallLab {
     await eventually(() => called.every(({ name }) => this.requests().includes(`${name} ok`)), PATIENTLY);
     expect((await this.running("app")).filter(({ NodeName }) => NodeName !== "node-1")).toEqual([]);
     await this.#moveDatabaseTo("b");
+    for (const { name } of this.shapes.filter(({ losesMark }) => losesMark)) {
+      const lost = this.#removeMarkAfterStop(name);
+      // expectOutcome() reports a failure.
+      lost.catch(() => {});
+      this.#lostMarks.set(name, lost);
+    }
+  }
+
+  /** Expects that the instance leaves the rotation again, well within its group's delay of 10 s. */
+  async #removeMarkAfterStop(job: string): Promise<void> {
+    const { consul } = this.node(0);
+    const before = await this.live(job);
+    await eventually(async () => (await this.live(job)).some(({ NodeName }) => NodeName !== "node-1"), {
+      ...PATIENTLY,
+      everyMs: 300,
+    });
+    const live = await this.live(job);
+    const stopped = before.find(({ ID }) => !live.some((one) => one.ID === ID))!.ID;
+    const checks = await consul.getJson<{ Node: string; CheckID: string }[]>(`/v1/health/checks/${job}`);
+    const marks = checks.filter(({ CheckID }) => CheckID.startsWith(maintenanceCheckId(serviceIdPrefix(stopped))));
+    for (const { Node, CheckID } of marks) await this.putInConsul("/v1/catalog/deregister", { Node, CheckID });
+    process.stderr.write(`${job}: removed ${marks.length} marks after the stop\n`);
+    await eventually(
+      async () =>
+        expect(JSON.stringify(await consul.getJson(`/v1/health/service/${job}?passing`))).not.toContain(stopped),
+      { timeoutMs: 5_000, everyMs: 200 },
+    );
   }
 
   async stopCallers(): Promise<void> {
@@ -150,6 +180,7 @@ export class ShapeLab extends InstallLab {
       });
       expect(outcomes.sort()).toEqual(expected);
     }, PATIENTLY);
+    await this.#lostMarks.get(name);
     if (hasNoCallers) return;
     const requests = this.requests().filter((line) => line.startsWith(`${name} `));
     if (harm !== undefined) expect(requests).toContainEqual(expect.stringContaining(`${name} ${harm}`));

@@ -20,6 +20,8 @@ export interface Shape {
   hasUnplaceableGroup?: boolean;
   /** True if one allocation registers itself with the tag `master` before the failover. */
   hasPrimary?: boolean;
+  /** True if the mark of the first allocation that moves is removed after its stop, as by a sync of the node's agent. */
+  losesMark?: boolean;
   /** True if no service of the job's name could stay up through a move. */
   hasNoCallers?: boolean;
   /** What some requests must suffer during a move. By default, none may fail. */
@@ -136,7 +138,11 @@ export const SHAPES: readonly Shape[] = [
     stays: ["no-check", "no-check"],
   },
   // A group's delay does not cover a task's service, so only the mark keeps this one's requests from failing.
-  { name: "undelayed-proxied", group: [PORTS, DELAY, server({ more: service(check("ready")) })].join("\n") },
+  {
+    name: "undelayed-proxied",
+    group: [PORTS, DELAY, server({ more: service(check("ready")) })].join("\n"),
+    losesMark: true,
+  },
   {
     name: "undelayed-nomad",
     group: [PORTS, DELAY, server({ more: CHECKED_IN_NOMAD })].join("\n"),

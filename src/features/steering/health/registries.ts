@@ -59,7 +59,8 @@ export function consulHealth(
   };
 }
 
-function rotationOf(prefix: string, { name, services, checks }: ConsulNode): Rotation {
+/** `prefix` is that of the allocation's service IDs. */
+export function rotationOf(prefix: string, { name, services, checks }: ConsulNode): Rotation {
   const own = checks.filter(({ serviceId }) => serviceId.startsWith(prefix));
   const isOut = (serviceId: string) => own.some(({ id }) => id === maintenanceCheckId(serviceId));
   return {

@@ -18,9 +18,10 @@ import { failedCall } from "../stay.js";
 import type { StayReason, Verdict } from "../stay-reason.js";
 import { MAX_READING_AGE_MS, type MarkPlan, type SafeStop } from "../stop-guard.js";
 import { GroupSignals, type GroupSignalsDeps } from "./group-signals.js";
+import { keepMarkedUntilGone, type StoppedMarksDeps } from "./stopped-marks.js";
 
 export interface MarkerDeps extends GroupSignalsDeps {
-  consul: ConsulMarks & GroupSignalsDeps["consul"];
+  consul: ConsulMarks & GroupSignalsDeps["consul"] & StoppedMarksDeps["consul"];
   pause: Pick<PauseReader, "isPaused" | "allowsMoves">;
   clock: Pick<Clock, "monoMs" | "sleep">;
   logger: Pick<Logger, "info" | "warn">;
@@ -35,8 +36,8 @@ export interface MarkRequest {
 
 /** All times are monotonic. */
 interface Wait extends MarkRequest {
-  /** A wait is `stopping` from the call to Nomad on, and `off` if its mark must go. */
-  state: "waiting" | "stopping" | "off";
+  /** A wait is `stopping` during the call to Nomad, `stopped` after it, and `off` if its mark must go. */
+  state: "waiting" | "stopping" | "stopped" | "off";
   sinceMs: number;
   dueAtMs: number;
   judgeAtMs: number;
@@ -120,6 +121,8 @@ export class Marker {
 
   /** The mark stays, because Nomad can take a while to deregister the services. It then goes with them. */
   noteStopped(move: AllocationMove): void {
+    const wait = this.#waits.get(jobKey(move));
+    if (wait !== undefined) wait.state = "stopped";
     this.#waits.delete(jobKey(move));
     this.#calledOff.delete(jobKey(move));
     this.#lastStoppedId = move.allocationId;
@@ -191,6 +194,20 @@ export class Marker {
       if (this.#isWaiting(wait)) await this.#check(wait, round);
     }
     if (wait.state === "off") await this.#removeMarks((mark) => isOf(wait.move, mark), signal);
+    else if (wait.state === "stopped" && !wait.isWaived) await this.#keepMarked(wait, round);
+  }
+
+  async #keepMarked(wait: Wait, round: Round): Promise<void> {
+    try {
+      await keepMarkedUntilGone(
+        this.deps,
+        { node: wait.plan.node, allocationId: wait.move.allocationId },
+        round.signal,
+      );
+    } catch (error) {
+      const fields = { err: agentError(error, round), ...logFields(wait) };
+      this.deps.logger.warn(fields, "a stopped allocation can return to Consul's rotation until its services are gone");
+    }
   }
 
   async #check(wait: Wait, round: Round): Promise<void> {

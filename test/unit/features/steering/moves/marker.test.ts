@@ -223,6 +223,44 @@ describe("Marker", () => {
     expect(model.marks.present).toHaveLength(1);
   });
 
+  describe("after the stop, while Nomad waits for the group's delay", () => {
+    async function stoppedButRegistered() {
+      const { model, job } = cluster();
+      const nomad = model.nomad();
+      const stopAllocation = async () => {
+        job.allocations[2]!.fields = { DesiredStatus: "stop" };
+        model.calls.push("stop");
+      };
+      model.nomad = () => ({ ...nomad, stopAllocation });
+      model.startFollowingLeader();
+      await untilStopped(model);
+      return { model, job };
+    }
+
+    test.each([1, 9, 45])("marks again within a second if the node's agent removes the mark after %d s", async (s) => {
+      const { model } = await stoppedButRegistered();
+      await model.passSeconds(s);
+      model.marks.syncAgents();
+      await model.passSeconds(1);
+      expect(model.marks.present).toEqual([{ node: "node-4", serviceId: LEAVING.serviceId }]);
+    });
+
+    test("writes nothing once the services are gone", async () => {
+      const { model, job } = await stoppedButRegistered();
+      await model.passSeconds(10);
+      job.allocations[2]!.isLive = false;
+      await model.passSeconds(10);
+      expect(model.marks.added).toHaveLength(1);
+    });
+
+    test("leaves an operator's maintenance alone", async () => {
+      const { model } = await stoppedButRegistered();
+      model.marks.beginMaintenance("node-4", LEAVING.serviceId);
+      await model.passSeconds(10);
+      expect(model.marks.added).toHaveLength(1);
+    });
+  });
+
   test("does not mark during the drain of a sibling's client", async () => {
     const { model } = cluster();
     model.client(2).isDraining = true;
