@@ -10,6 +10,7 @@ import { omitUndefined } from "../base/omit-undefined.js";
 import { ON_DEMAND_LIMITS, DEFAULT_PROBE_PORT } from "../sidecar/probe/probe-settings.js";
 import { AUTHENTICATED, MAX_PACKET_BYTES, UNAUTHENTICATED } from "../sidecar/probe/stamp/stamp-layout.js";
 import { parseDurationInRange } from "../runtime/settings/setting-values.js";
+import { CommandError } from "../cli/command/command-error.js";
 import { runUntilInterrupted } from "../cli/command/daemon.js";
 import { describeFailure, UsageError } from "../cli/command/failure.js";
 import { PlainCommand } from "../cli/command/plain-command.js";
@@ -20,6 +21,7 @@ import { callOptionsFromFlags, sidecarFlags } from "../cli/command/flags/sidecar
 import { safeJson } from "../cli/terminal/printable.js";
 import { probeDocument, probeHeaderLine, probeLine, probeSummary, summaryDocument } from "../cli/probe/probe-output.js";
 import {
+  clusterNodeRefusalText,
   notesBeforeProbing,
   overLimitsText,
   type ProbedTarget,
@@ -83,7 +85,7 @@ export default class Probe extends PlainCommand {
   static override description =
     "To probe a node of the cluster, give its Consul node name or its address. " +
     "A sidecar replies only to nodes of its own cluster, " +
-    `so the local sidecar sends the probes, at most ${ON_DEMAND_LIMITS.count.max} per run.\n\n` +
+    `so the local sidecar sends the probes, at most ${ON_DEMAND_LIMITS.count.max} per run, and for one command at a time.\n\n` +
     "A host outside the cluster must run a STAMP reflector (RFC 8762). " +
     "The reflector's processing time is subtracted from the round-trip time.\n\n" +
     "If no probe gets a reply, the command explains why and exits with code 1.\n\n" +
@@ -251,6 +253,9 @@ export default class Probe extends PlainCommand {
     if (asked.sidecarReport.refusal === "unknown-host" && address !== target.host)
       asked = await this.#probeThroughSidecar(target, { ...run, host: address, port }, sidecar);
     if (asked.measured !== undefined) return asked.measured;
+    // The node would not reply to probes from this process, which would look like a dead link.
+    if (asked.sidecarReport.refusal === "busy")
+      throw new CommandError("busy", `not measured: ${clusterNodeRefusalText(asked.sidecarReport)}`);
     const isRefused = asked.sidecarReport.node !== undefined && asked.sidecarReport.refusal !== "other-port";
     const count = isRefused ? Math.min(run.count ?? QUICK_CHECK_PROBES, QUICK_CHECK_PROBES) : run.count;
     const measured = await this.#probeDirectly({ ...target, address }, { ...run, count }, sidecar.signal);

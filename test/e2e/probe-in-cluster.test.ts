@@ -206,8 +206,8 @@ test("probe: the sidecar serves one command at a time, and refuses more than 300
   await once(first.stdout, "readable");
   const second = await probe(node(2).name, "-c", "1", "-W", "100ms");
   first.kill("SIGINT");
-  expect(second.code).toBe(1);
-  expect(flat(second.stdout)).toContain("is busy sending probes for another user");
+  expect(second).toMatchObject({ code: 1, stdout: "" });
+  expect(flat(second.stderr)).toMatch(/not measured: The sidecar at \S+ is busy sending probes for another user/);
   expect(await finished(first)).toMatchObject({ code: 0, stdout: expect.stringContaining(`PROBE ${node(1).name} `) });
   await eventually(async () => (await probe(node(2).name, "-c", "1", ...LONG_TIMEOUT_FLAGS)).code === 0);
   expect(await probe(node(1).name, "-c", "301")).toMatchObject({ code: 2, stderr: expect.stringContaining("-c 300") });

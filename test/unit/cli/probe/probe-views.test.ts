@@ -189,7 +189,6 @@ describe("diagnoseUnansweredRun", () => {
       "cluster list --node web-17",
     ],
     ["the node itself", { ...REPORT, refusal: "itself" }, {}, "no-answer", "web-17 is the node that sends the probes."],
-    ["another user's run", { ...REPORT, refusal: "busy" }, {}, "no-answer", "busy sending probes for another user"],
     [
       "another port than the sidecar's",
       { ...REPORT, refusal: "other-port", port: 9862 },
