@@ -84,7 +84,10 @@ class Trial {
     return this.#findings;
   }
 
-  /** The scheduler is paused meanwhile, so that one check falls between each submission and its evaluation. */
+  /**
+   * The scheduler is paused meanwhile, so that one check falls between each submission and its evaluation. Nomad 1.11.3
+   * rarely panics at such a pause ("send on closed channel" in GenericNotifier), and the test then fails with ECONNRESET.
+   */
   async #applyEvents(): Promise<void> {
     const pause = (PauseEvalBroker: boolean) => this.api("operator/scheduler/configuration", { PauseEvalBroker });
     await pause(true);
