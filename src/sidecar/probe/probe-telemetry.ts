@@ -96,7 +96,10 @@ export class ProbeTelemetry {
     metrics.scanBytes.inc(Math.max(0, bytes - this.#scanBytes));
     this.#scanBytes = bytes;
     if (error !== undefined && this.#scanError === undefined)
-      logger.warn({ error }, "links are not scanned: no source ports could be opened. See --probe-source-ports");
+      logger.warn(
+        { error },
+        "links are not scanned: no socket could be opened. Check the limit on open files, and --probe-source-ports",
+      );
     this.#scanError = error;
   }
 
