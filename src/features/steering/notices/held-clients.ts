@@ -12,17 +12,25 @@ type Entries = StoredNotices["holdingJobs"];
 
 /**
  * A due entry stays for as long as its job is stuck. Otherwise a fault that comes and goes, or the hold-down of a new
- * leader, would cause one message after another.
+ * leader, would cause one message after another. There is only one message for all jobs, so a job that needs a revert is
+ * due together with the first.
  */
 export async function reviewHoldingJobs(
   before: Entries,
   guard: Pick<UpdateGuard, "holds" | "stuckJobs">,
   { nowMs, signal }: { nowMs: number; signal: AbortSignal },
 ): Promise<Entries> {
-  const seen = guard.holds().map((hold) => {
+  const holds = guard.holds().map((hold) => {
     const known = before.find((one) => jobKey(one) === jobKey(hold.job));
-    return { ...toJobName(hold.job), reason: releaseText(hold), ...seenNow(known, WAIT_MS, nowMs) };
+    return { hold, ...seenNow(known, WAIT_MS, nowMs) };
   });
+  const isAnyDue = holds.some(({ isDue }) => isDue);
+  const seen = holds.map(({ hold, sinceMs, isDue }) => ({
+    ...toJobName(hold.job),
+    reason: releaseText(hold),
+    sinceMs,
+    isDue: isDue || (isAnyDue && hold.job.revertTo !== undefined),
+  }));
   const unseen = before.filter((one) => one.isDue && seen.every((other) => jobKey(other) !== jobKey(one)));
   return [...seen, ...(await stillStuck(unseen, guard, signal))].slice(0, MAX_ENTRIES);
 }

@@ -119,6 +119,15 @@ describe("NoticeKeeper", () => {
     expect(await lead(1)).toEqual([]);
   });
 
+  test("names a job that has failed a little later together with the first, but not one whose update is starting", async () => {
+    const { lead } = cluster();
+    const starting = { ...STUCK_SYSTEM_JOB, jobId: "metrics", revertTo: undefined };
+    const stuck = [STUCK_SYSTEM_JOB, starting, stuckServiceOn("client-2")];
+    expect(await lead(1, { stuck: [STUCK_SYSTEM_JOB], waiting: [1, 2] })).toEqual([]);
+    expect(await lead(1, { stuck, waiting: [1, 2] })).toEqual([]);
+    expect(await lead(1, { stuck, waiting: [1, 2] })).toEqual(["clients-held ops/logs,shop"]);
+  });
+
   test("does not also report the ranks as frozen if all clients are held", async () => {
     const { lead } = cluster();
     await lead(1);
