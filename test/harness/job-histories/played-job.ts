@@ -134,15 +134,18 @@ export class PlayedJob {
   /**
    * Returns the harm that lies between `before` and the present. Nomad's update skips a draining client. Any later
    * evaluation gives that client a good release too, which is no harm. Nor is it one to finish Nomad's own revert of a
-   * system job, which gets no deployment, and can leave the rejected release on some clients.
+   * system job, which gets no deployment, and can leave the rejected release on some clients, or to replace an
+   * allocation that Nomad has found unhealthy.
    */
   async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
     const now = await this.server.api<Allocation[]>(`job/${this.id}/allocations`);
     const job = await this.server.api<Job>(`job/${this.id}`);
     const release = this.#releases[releaseNumberOf(job)] as Release;
     const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
-    const isLeftOver = ({ NodeID, JobVersion }: Allocation) =>
-      NodeID === this.#drained?.id || (job.Stable && this.#releaseByVersion.get(JobVersion)?.isRejected === true);
+    const isLeftOver = ({ NodeID, JobVersion, DeploymentStatus }: Allocation) =>
+      NodeID === this.#drained?.id ||
+      DeploymentStatus?.Healthy === false ||
+      (job.Stable && this.#releaseByVersion.get(JobVersion)?.isRejected === true);
     const mayStop = isGood(release) ? outdated.filter(isLeftOver) : [];
     const stopped = before.filter(
       (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",

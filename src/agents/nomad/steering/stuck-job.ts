@@ -85,7 +85,8 @@ export function judgeUpdate(
 
 /**
  * Returns the oldest version before `version` that still runs, because no later one has replaced all of its allocations.
- * An unhealthy allocation does not count: it is what a revert has yet to replace.
+ * An unhealthy allocation does not count: it is what a revert has yet to replace. If only such allocations are left, a
+ * write can therefore also replace them by a new version that is no better.
  */
 export function olderVersionRunning(allocations: readonly Allocation[], version: number): number | undefined {
   const running = allocations.filter(
