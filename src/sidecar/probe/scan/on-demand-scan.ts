@@ -5,6 +5,7 @@
  */
 import { type FlowPorts, judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
 import type { PathTrace } from "../../../beacon/records/codecs/link-codec.js";
+import type { LinkFault } from "../../../beacon/records/record.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -78,10 +79,12 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   let failure: Error | undefined;
   const scan = new LinkScan(target, { ...deps, network: tally, onResult: (error) => (failure ??= error) });
   const { estimator } = scan;
+  // The estimator can take a chance run of dead flows for a change of the link, and then needs seconds to find them again.
+  let deadPaths: LinkFault | undefined;
   const probeRegularFlow = async (atMs: number): Promise<void> => {
     const isAnswered = await tally.probe(target, { onStall: () => estimator.onPeerStall(atMs, clock.nowMs()) });
     if (isAnswered !== undefined) estimator.add({ kind: "regular", isLost: !isAnswered, isFast: false, atMs });
-    estimator.judge(false);
+    deadPaths = estimator.judge(false).find(({ what }) => what === "dead-paths") ?? deadPaths;
   };
   const startMs = clock.monoMs();
   const isOver = (): boolean =>
@@ -98,14 +101,18 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   return omitUndefined({
     mtu: target.mtu,
     tcpPort: target.gossip?.port,
-    ...judge(scan, tally.figures(estimator.peerStalls)),
+    ...judge(scan, tally.figures(estimator.peerStalls), deadPaths),
   });
 }
 
 /** A test that the estimator has not decided yet has no result. */
-function judge({ estimator, tcp, tcpFailure, ports }: LinkScan, counts: ReturnType<ProbeTally["figures"]>) {
+function judge(
+  { estimator, tcp, tcpFailure, ports }: LinkScan,
+  { lostFirstProbes, ...counts }: ReturnType<ProbeTally["figures"]>,
+  earlierPaths: LinkFault | undefined,
+) {
   const faults = estimator.judge(false);
-  const paths = faults.find(({ what }) => what === "dead-paths" || what === "lossy-paths");
+  const paths = faults.find(({ what }) => what === "dead-paths" || what === "lossy-paths") ?? earlierPaths;
   const blocksNewFlows = estimator.has("new-flows");
   const isHeavyLoss = counts.lost / counts.sent > MAX_LOSS_RATIO_FOR_TCP_TEST;
   const isTcpBlocked = (estimator.has("tcp") && !isHeavyLoss) || estimator.isSilent || blocksNewFlows;
@@ -115,12 +122,17 @@ function judge({ estimator, tcp, tcpFailure, ports }: LinkScan, counts: ReturnTy
     isLossy: judgeLoss(counts, { sent: 0, lost: 0 }) === "loss",
     blocksNewFlows,
     newFlowLossRatio: faults.find(({ what }) => what === "new-flows")?.shareRatio,
-    badPaths: paths && { shareRatio: paths.shareRatio ?? 0, lossRatio: paths.lossRatio ?? 0 },
+    badPaths: paths && badPathFigures(paths, Math.max(1, lostFirstProbes) / counts.newFlows),
     ...largePacketFigures(estimator.sizes),
     tcp: tcp === "blocked" && !isTcpBlocked ? "unknown" : tcp,
     tcpFailure: tcp === "blocked" && isTcpBlocked ? tcpFailure : undefined,
-    ports: (estimator.has("dead-paths") || counts.lost === counts.sent) && ports.length > 0 ? ports : undefined,
+    ports: (paths?.what === "dead-paths" || counts.lost === counts.sent) && ports.length > 0 ? ports : undefined,
   };
+}
+
+/** The share of dead paths comes from the first probes of all flows, because the estimator may have kept only the last few. */
+function badPathFigures({ what, shareRatio = 0, lossRatio = 0 }: LinkFault, firstProbeLossRatio: number) {
+  return { shareRatio: what === "dead-paths" ? Math.min(1, firstProbeLossRatio / lossRatio) : shareRatio, lossRatio };
 }
 
 /** A scan is too short to find the size from which a partial loss begins, so it gives either a size or a share. */
@@ -161,12 +173,18 @@ class ProbeTally implements ScanNetwork {
   figures(stalls: PeerStalls) {
     const counted = this.#probes.filter(({ atMs, rttUs }) => rttUs !== undefined || !stalls.includes(atMs));
     const answered = counted.filter(({ rttUs }) => rttUs !== undefined);
-    const countFlows = (probes: typeof counted): number => new Set(probes.flatMap(({ flow }) => flow ?? [])).size;
+    const probesByFlow = Map.groupBy(
+      counted.toSorted((a, b) => a.atMs - b.atMs),
+      ({ flow }) => flow,
+    );
+    probesByFlow.delete(undefined);
+    const flows = [...probesByFlow.values()];
     return {
       sent: counted.length,
       lost: counted.length - answered.length,
-      newFlows: countFlows(counted),
-      answeredNewFlows: countFlows(answered),
+      newFlows: flows.length,
+      answeredNewFlows: flows.filter((probes) => probes.some(({ rttUs }) => rttUs !== undefined)).length,
+      lostFirstProbes: flows.filter(([first]) => first?.rttUs === undefined).length,
       rttUs: median(answered.map(({ rttUs }) => rttUs)),
     };
   }

@@ -45,11 +45,19 @@ interface Link {
   hasGossip?: boolean;
   /** Whether a bandwidth test saturates the link. */
   isPaused?: boolean;
+  seed?: number;
 }
 
-async function scan({ drops = () => false, tcp = "connected", mtu = 1_500, hasGossip = true, isPaused = false }: Link) {
+async function scan({
+  drops = () => false,
+  tcp = "connected",
+  mtu = 1_500,
+  hasGossip = true,
+  isPaused = false,
+  seed = 1,
+}: Link) {
   const clock = new VirtualTime(0);
-  const random = seededRandom(1);
+  const random = seededRandom(seed);
   const sentAtMs: number[] = [];
   const begunAtMs: number[] = [];
   const flowNumbers = new Map<ScanFlow | undefined, number>([[undefined, 0]]);
@@ -147,6 +155,16 @@ describe("scanNow", () => {
     const { document, text } = await scan({ drops });
     expect(document.checks.filter(({ status }) => status === "failed")).toMatchObject([{ test: "new-flows" }]);
     expect(text).toMatch(/existing flows work, but [2-4]\d % of the new ones fail[^]*nf_conntrack_max/);
+  });
+
+  test.each([0.25, 0.5])("names dead paths that take %d of the flows, in whichever order they come", async (share) => {
+    for (let seed = 1; seed <= 20; seed += 1) {
+      const isDead = new Map<number, boolean>();
+      const drops: Link["drops"] = ({ flow }, random) => isDead.getOrInsertComputed(flow, () => random() < share);
+      const { figures } = await scan({ drops, seed });
+      const realShare = [...isDead.values()].filter(Boolean).length / isDead.size;
+      expect([seed, figures.badPaths?.shareRatio]).toEqual([seed, expect.closeTo(realShare, 1)]);
+    }
   });
 
   test.each([0.3, 0.6])("names a loss of %d of the large packets with its share", async (share) => {
