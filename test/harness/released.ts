@@ -26,7 +26,7 @@ export const RELEASE_0_10 = "f0b41a38f7d903d9e5da45d7d6083188faa0e515";
 /** Tests update an install of this release, which stored an invalid address for the controllers' node in Consul. */
 export const RELEASE_0_11 = "c6c93c8f1dad0a123075e1df74c5c1630706893a";
 /** Only the programs of this release must work beside the current ones. Users update from it. */
-export const LAST_RELEASE = "1a062ecef";
+export const LAST_RELEASE = "83cc2c0ad";
 const run = promisify(execFile);
 
 /** Returns a skip reason for `testUnless` if the commit is missing, as in a shallow clone or an unpacked archive. */
