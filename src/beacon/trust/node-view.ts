@@ -186,6 +186,11 @@ export function effectiveNetworkValues({
   return omitUndefined({ latencyUs: latency?.us, jitterUs, lossRatio, source });
 }
 
+/** Returns the zone that the node has signed, or else its presumed one. */
+export function zoneOf({ state, presumedZone }: Pick<NodeView, "state" | "presumedZone">): string | undefined {
+  return state?.record.zone ?? presumedZone;
+}
+
 /** Returns whether the node's values are current, rather than the last ones from before it failed. */
 export function isCurrent({ alive, fault, trust, beacon }: NodeView): boolean {
   if (trust === "federated") return true;

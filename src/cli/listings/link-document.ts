@@ -116,6 +116,6 @@ function usToMs(us: number | undefined): number | undefined {
 }
 
 /** Rounds to six decimals, which is the precision of ratios in signed records. */
-function roundRatio(value: number | undefined): number | undefined {
+export function roundRatio(value: number | undefined): number | undefined {
   return value === undefined ? undefined : Math.round(value * 1_000_000) / 1_000_000;
 }

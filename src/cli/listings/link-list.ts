@@ -38,6 +38,7 @@ const KINDS_SHOWN_IN_OTHER_COLUMNS: ReadonlySet<string | undefined> = new Set([
   "slow",
   "disputed",
 ]);
+export const INEXACT_NOTE = "≤ includes the wait for a CPU: an end lacks kernel timestamps";
 const microsecondsCell = (us: number | undefined): string => formatOrDash(us, (known) => formatMs(known / 1_000));
 
 type LinkRow = LinkView & {
@@ -161,7 +162,7 @@ export function linkTable(
     laidOut,
     [...p50, ...loss].some((cell) => cell.includes("!")) && "! much slower than usual, or too much loss",
     links.some(({ state }) => state === "estimated") && "~ estimated from Consul's coordinates, not probed",
-    p50.some((cell) => cell.includes("≤")) && "≤ includes the wait for a CPU: an end lacks kernel timestamps",
+    p50.some((cell) => cell.includes("≤")) && INEXACT_NOTE,
     [p50, loss, ...Object.values(others)].some((cells) => cells.includes("-")) && "- unmeasured",
     unprobed > 0 && unprobedNote,
   );

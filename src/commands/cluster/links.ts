@@ -2,12 +2,14 @@ import { Args, Flags } from "@oclif/core";
 import { linksIncludingDownNodes, markUnresponsiveNodeLinks } from "../../beacon/diagnosis/summary/unanswered.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { countPairs, linksOf, linksOfNode, type LinkView, measuredLinks } from "../../beacon/quality/links.js";
+import { linksByZone } from "../../beacon/quality/zones/zone-links.js";
 import type { NodeView } from "../../beacon/trust/node-view.js";
 import { ReadingCommand } from "../../cli/listings/reading-command.js";
 import { selectNodes } from "../../cli/sources/choose-nodes.js";
 import { linksDocument } from "../../cli/listings/link-document.js";
 import { linkTable, sortLinksWorstFirst } from "../../cli/listings/link-list.js";
 import { linkMatrix } from "../../cli/listings/link-matrix.js";
+import { zoneLinksDocument, zoneLinksTable } from "../../cli/listings/zone-links.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { withNomadName } from "../../cli/sources/nomad-names.js";
 
@@ -31,6 +33,7 @@ export default class ClusterLinks extends ReadingCommand {
   static override examples = this.examplesWith(
     "",
     "node-1 --watch --interval 2s",
+    "--by zone",
     "--matrix --consul",
     "--json --strict",
   );
@@ -42,6 +45,11 @@ export default class ClusterLinks extends ReadingCommand {
   static override flags = {
     all: Flags.boolean({ summary: "Show every pair of nodes, including pairs that are not probed." }),
     matrix: Flags.boolean({ summary: "Show the median latency (ms) between all nodes as a matrix." }),
+    by: Flags.option({
+      summary: "Show the median and the worst link within each zone and between each pair of zones.",
+      options: ["zone"] as const,
+      exclusive: ["all", "matrix"],
+    })(),
   };
 
   async run() {
@@ -73,12 +81,15 @@ export default class ClusterLinks extends ReadingCommand {
             : linksIncludingDownNodes(nodes, verdict, nowMs, probedLinks(nodes, cache, nowMs));
       return { links, unprobed: isAll ? 0 : countPairs(nodes, node) - links.length };
     };
+    const zonePairs = (nodes: readonly NodeView[], verdict: ClusterHealth, cache: ClusterCache) =>
+      linksByZone(linksAmong(nodes, verdict, cache, false).links, nodes);
     return this.readAndPrint(flags, {
       check: async (nodes) => {
         args.node &&= await withNomadName(nodes, args.node);
         named(nodes);
       },
       text: (nodes, options, cache) => {
+        if (flags.by) return zoneLinksTable(zonePairs(nodes, options.verdict, cache), options);
         if (flags.matrix)
           return linkMatrix(linksAmong(nodes, options.verdict, cache, true).links, options, named(nodes));
         const isTerminal = options.columns !== Infinity;
@@ -92,6 +103,7 @@ export default class ClusterLinks extends ReadingCommand {
         return linkTable(shown, { ...options, unprobed }, named(nodes));
       },
       document: (nodes, silent, verdict, cache) => {
+        if (flags.by) return zoneLinksDocument(zonePairs(nodes, verdict, cache), silent);
         const { links, unprobed } = linksAmong(nodes, verdict, cache, nodes.length <= MAX_NODES_FOR_ALL_PAIRS);
         return linksDocument(links, silent, unprobed);
       },

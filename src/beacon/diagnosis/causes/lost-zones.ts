@@ -1,7 +1,7 @@
 /** Finds the zones that have failed as a whole. That changes only the wording: each node keeps its own fault. Pure. */
 import { groupByKey } from "../../../base/group-by.js";
 import { listText } from "../../../base/text/figure-text.js";
-import type { NodeView } from "../../trust/node-view.js";
+import { type NodeView, zoneOf } from "../../trust/node-view.js";
 import type { NodeCondition, PresentFault } from "../summary/faults.js";
 import type { WatchedHost } from "../summary/watched-hosts.js";
 import { labelText } from "../wording.js";
@@ -38,10 +38,6 @@ export function lostZonesOf(
 /** A host without a sidecar fails its handshakes for a while before it counts as down. */
 function hasVanished({ condition, finding: { kind, hint }, silence }: PresentFault): boolean {
   return silence === undefined && (VANISHED.has(condition) || (kind === "no-answer" && hint?.type === "target-host"));
-}
-
-function zoneOf({ state, presumedZone }: NodeView): string | undefined {
-  return state?.record.zone ?? presumedZone;
 }
 
 export function lostZoneWords({ zone, nodes }: LostZone) {
