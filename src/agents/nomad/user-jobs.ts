@@ -21,6 +21,7 @@ import { allocationHealthFields, decodeDeployingGroups, isActiveDeployment } fro
 const MAX_CONCURRENT_READS = 4;
 /** A filter without the finished batch jobs, of which Nomad can keep tens of thousands. */
 const NOT_FINISHED = 'Status != "dead" or Type == "service"';
+const LIVE = 'DesiredStatus == "run" and (ClientStatus == "running" or ClientStatus == "pending")';
 /** The limits for a list of all running allocations, which take about 800 bytes each. */
 const LONG_LIST = { maxBytes: 256 * 1024 * 1024, timeoutMs: 30_000 };
 
@@ -54,10 +55,15 @@ export function userJobCalls(send: SendNomadCall) {
     forEachJob,
     /** Returns the running and pending allocations by jobKey(), without the states of their tasks. */
     runningAllocations: async (namespace: string) => {
-      const filter = 'DesiredStatus == "run" and (ClientStatus == "running" or ClientStatus == "pending")';
-      const call = jobRead("allocations", "/v1/allocations", { namespace, task_states: "false", filter });
+      const call = jobRead("allocations", "/v1/allocations", { namespace, task_states: "false", filter: LIVE });
       const all = await send({ ...call, maxBytes: LONG_LIST.maxBytes }, listOfJobs(decodeGroupAllocation), LONG_LIST);
       return groupByKey(all, ({ key }) => key);
+    },
+    /** Lists the running and pending allocations of one client, without those of system jobs. */
+    allocationsOn: (clientId: string, options: NomadCallOptions) => {
+      const filter = `NodeID == ${JSON.stringify(clientId)} and Job.Type != "system" and Job.Type != "sysbatch" and ${LIVE}`;
+      const call = jobRead("allocations", "/v1/allocations", { namespace: "*", task_states: "false", filter });
+      return send(call, json.arrayOrEmpty(placedAllocation).read, options);
     },
     /** Returns the groups of each active deployment by jobKey(). */
     activeDeployments: async (namespace: string) => {
@@ -111,7 +117,13 @@ export function userJobCalls(send: SendNomadCall) {
   };
 }
 
-const owningJob = json.object({ ...jobNameFields, jobId: json.at("JobID", json.text) });
+const owningJobFields = { ...jobNameFields, jobId: json.at("JobID", json.text) };
+const owningJob = json.object(owningJobFields);
+const placedAllocation = json.object({
+  ...owningJobFields,
+  id: json.at("ID", json.text),
+  group: json.at("TaskGroup", json.text),
+});
 
 /** Returns a decoder for a list whose entries belong to different jobs. It adds the job's key to each. */
 function listOfJobs<T>(decodeEntry: (entry: unknown) => T) {

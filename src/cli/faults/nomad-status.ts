@@ -25,14 +25,22 @@ export function actionText(action: { what: string; isDryRun: boolean; outcome?: 
   return ACTION_TEXTS.get(what)?.[isDryRun ? 1 : 0] ?? printable(what);
 }
 
+/** Returns a clause such as `node-1 is the placement leader`, or undefined if there is none. */
+export function leaderClause({ leader, controllerHost }: NomadStatus, article: "The" | "the"): string | undefined {
+  const name = controllerHost === undefined ? leader : `${article} controller on ${controllerHost}`;
+  return name === null ? undefined : `${name} is the placement leader`;
+}
+
 /** Returns no lines for a cluster that does not use --nomad-eligibility. */
-export function nomadStatusLines({ leader, mode, ineligible, declined }: NomadStatus, nowMs: number): string[] {
+export function nomadStatusLines(status: NomadStatus, nowMs: number): string[] {
+  const { mode, ineligible, declined } = status;
+  const whoLeads = leaderClause(status, "the");
   if (mode === null && ineligible.length === 0) return [];
   const more = declined.length - MAX_DECLINED_LINES;
   return [
-    leader === null
+    whoLeads === undefined
       ? "Nomad: no placement leader was found. Without one, the nodes that IBRL made ineligible stay ineligible."
-      : `Nomad: ${leader} is the placement leader${mode === null ? "" : `, with --nomad-eligibility ${mode}`}.`,
+      : `Nomad: ${whoLeads}${mode === null ? "" : `, with --nomad-eligibility ${mode}`}.`,
     ...ineligible.map(
       ({ node, sinceMs, reason, isDryRun }) =>
         `${node} ${isDryRun ? "would be" : "is"} held ineligible ${formatSinceUtc(sinceMs, nowMs)}: ${reason}`,

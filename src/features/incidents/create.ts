@@ -119,9 +119,10 @@ export function createIncidents(
   });
   const departures = createDepartures(core, lease);
   const gaps = new Gaps();
+  const store = new IncidentStore(consul);
   const writer: Writer = new Writer({
     lease,
-    store: new IncidentStore(consul),
+    store,
     clock,
     logger,
     signing,
@@ -164,7 +165,9 @@ export function createIncidents(
         onTick(clock, intervalMs, failuresRound(core, notifier), { onResult: logResult("consul own failures") }),
       "leader messages":
         notifier &&
-        onTick(clock, intervalMs, leaderRound(core, notifier), { onResult: logResult("consul leader messages") }),
+        onTick(clock, intervalMs, leaderRound(core, notifier, store), {
+          onResult: logResult("consul leader messages"),
+        }),
       notifications: (signal) => notifier?.run(signal),
     },
   };
@@ -183,14 +186,15 @@ function failuresRound(core: Core, notifier: Notifier): () => Promise<void> {
   return () => notices.round();
 }
 
-function leaderRound({ agents, self, runtime }: Core, notifier: Notifier): (signal: AbortSignal) => Promise<void> {
+function leaderRound({ agents, self, runtime }: Core, notifier: Notifier, store: IncidentStore) {
   const messages = new LeaderMessages({
     consul: agents.consul,
     notifier,
     sender: () => self.nodeRef,
+    incidents: () => store.incidents(),
     clock: runtime.clock,
   });
-  return (signal) => messages.round(signal);
+  return (signal: AbortSignal) => messages.round(signal);
 }
 
 async function readCatalog({ self, watch, agents }: Core) {

@@ -1,7 +1,7 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions besides moves. */
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
-import { actionText, nomadStatusLines } from "../../cli/faults/nomad-status.js";
+import { actionText, leaderClause, nomadStatusLines } from "../../cli/faults/nomad-status.js";
 import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
 import { Outdated } from "../outdated.js";
 import { fetchJson, Resource } from "../requests.js";
@@ -31,9 +31,9 @@ export function LeaderReport() {
 
 function Report(report: NomadReport) {
   const { atMs = 0 } = cluster.value ?? {};
-  const { leader, actions } = report;
+  const { actions } = report;
   const lines = nomadStatusLines(report, atMs);
-  const whoLeads = leader === null ? "No placement leader is known" : `${leader} is the placement leader`;
+  const whoLeads = leaderClause(report, "The") ?? "No placement leader is known";
   const idle = `${whoLeads}. Bad nodes stay eligible, because the setting nomad-eligibility is off.`;
   const { rows, more } = usePages(actions, FIRST_ACTIONS);
   return (

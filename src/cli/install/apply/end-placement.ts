@@ -12,6 +12,7 @@ import { failoversKey } from "../../../features/placement/targets/stored-failove
 import { isIneligibleByUs } from "../../../features/steering/eligibility/eligibility-rules.js";
 import { encodeLedger, type LedgerEntry, readLedger } from "../../../features/steering/ledger.js";
 import { noticesKey } from "../../../features/steering/notices/stored-notices.js";
+import { nodeReportsKey } from "../../../features/steering/notices/stored-node-reports.js";
 import { rebalancingKey } from "../../../features/steering/notices/stored-rebalancing.js";
 import { forgetWrittenPolicies } from "../../../features/steering/ranks/policies/written-policies.js";
 import { targetHistoryKey } from "../../../features/steering/ranks/target-history.js";
@@ -57,6 +58,7 @@ export async function endPlacement(
         targetHistoryKey,
         failoversKey,
         noticesKey,
+        nodeReportsKey,
         rebalancingKey,
       ])
         await consul.kvDelete(keyOf(datacenter));

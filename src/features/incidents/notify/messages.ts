@@ -234,25 +234,36 @@ export function failureMessage(
   return message({ id, status, finding }, from, lines);
 }
 
-/** Says what the placement leader has done after a failover, or to rebalance jobs. The first line is the headline. */
+/** Says what the placement leader has done. The first line is the headline. */
 export interface Info extends Pick<OpenNotice, "id" | "nodes" | "sinceMs"> {
-  kind: "failover" | "rebalancing";
+  kind: "failover" | "rebalancing" | "node-ineligible" | "node-released";
+  /** The start of the last move of rebalancing, or the end of a node's ineligibility. */
+  untilMs?: number | undefined;
+  /** The incident of the fault for which a node was made ineligible. */
+  incidentId?: string | undefined;
   lines: readonly string[];
 }
 
 /** No resolution follows. */
-export function infoMessage({ id, kind, nodes, sinceMs, lines }: Info, from: Sender, nowMs: number): Message {
+export function infoMessage(info: Info, from: Sender, nowMs: number): Message {
+  const { id, kind, nodes, sinceMs, untilMs = null, incidentId = null, lines } = info;
   const [text = "", ...details] = lines;
-  const more = kind === "failover" ? DETAILS : "Details: hypercore cluster explain";
-  return message(
-    { id, status: "info", finding: { kind, scope: "cluster", level: "good", nodes, sinceMs, text } },
-    from,
-    [
-      `${heading("info", from)} ${text}`,
-      ...details.map((line) => line.replaceAll("`", "")),
-      `It began at ${formatUtcTime(sinceMs, nowMs)} UTC. ${more}`,
-    ],
-  );
+  const scope = kind.startsWith("node-") && nodes.length === 1 ? "host" : "cluster";
+  const finding = { kind, scope, level: "good", nodes, sinceMs, untilMs, incidentId, text };
+  const more = kind === "rebalancing" ? "Details: hypercore cluster explain" : DETAILS;
+  return message({ id, status: "info", finding }, from, [
+    `${heading("info", from)} ${text}`,
+    ...details.map((line) => line.replaceAll("`", "")),
+    `${infoTimesText(info, nowMs)} ${more}${incidentId === null ? "" : ` --id ${incidentId}`}`,
+  ]);
+}
+
+function infoTimesText({ kind, sinceMs, untilMs }: Info, nowMs: number): string {
+  const [since, until] = [sinceMs, untilMs].map((ms) => ms && formatUtcTime(ms, nowMs));
+  if (kind === "node-ineligible") return `The change was made at ${since} UTC.`;
+  if (until === undefined) return `It began at ${since} UTC.`;
+  if (kind === "node-released") return `IBRL kept it ineligible from ${since} to ${until} UTC.`;
+  return since === until ? `The move was made at ${since} UTC.` : `The moves were made from ${since} to ${until} UTC.`;
 }
 
 /** Says that the sender cannot use Consul, and so cannot report faults, or that it can again. */

@@ -275,13 +275,18 @@ function shouldMakeIneligible(
 ) {
   const host = nodes.get(node);
   if (host?.condition !== "bad" || mode === "off" || mode === "stopping") return false;
-  // A node that was made eligible only because the previous placement leader shut down need not be bad for another two
-  // minutes.
   const last = ledger.actions.findLast((action) => action.node === node);
   return (
-    host.badForMs >= FAULTY_TIME_BEFORE_INELIGIBLE_MS ||
-    (last?.reason === LEADER_STOPPED_REASON && nowMs - last.atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS)
+    host.badForMs >= FAULTY_TIME_BEFORE_INELIGIBLE_MS || (last !== undefined && isReleasedForHandOver(last, nowMs))
   );
+}
+
+/**
+ * Returns true if the action has just made its node eligible, only because the placement leader shut down. Such a node need
+ * not be bad for another two minutes.
+ */
+export function isReleasedForHandOver({ reason, atMs }: LedgerAction, nowMs: number): boolean {
+  return reason === LEADER_STOPPED_REASON && nowMs - atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS;
 }
 
 /**

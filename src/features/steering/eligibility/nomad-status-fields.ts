@@ -3,6 +3,8 @@
 export interface NomadStatus {
   /** The placement leader is null if there is none. */
   leader: string | null;
+  /** The node on which the leader runs, if that is a controller. All controllers have the same name in `leader`. */
+  controllerHost?: string;
   /** The leader's --nomad-eligibility, or null if that is off. */
   mode: "on" | "dry-run" | null;
   ineligible: NomadDecision[];

@@ -1,6 +1,9 @@
 /** Says what --nomad-eligibility does at present, from the ledger and the leader lock. Neither is signed. */
+import { omitUndefined } from "../../../base/omit-undefined.js";
+import { CONTROLLER_NODE } from "../../../beacon/records/consul-documents.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { isLeaderLockKey, parseLeaderLock } from "../../placement/leader/leader-lock.js";
+import { parseLeaderReport } from "../../placement/leader/leader-report.js";
 import { pauseEventsIn } from "../../placement/leader/pause-history.js";
 import {
   type Failover,
@@ -32,8 +35,10 @@ export function nomadReportOf(documents: readonly StoredDocument[]) {
   const declined = (leader?.mode === undefined ? [] : ledgers)
     .flatMap(({ refusals = [] }) => refusals.filter(({ untilMs }) => untilMs === undefined))
     .map(({ node, atMs, what, reason, isDryRun }) => ({ node, sinceMs: atMs, what, reason, isDryRun }));
+  const controllerHost = leader?.node === CONTROLLER_NODE ? parseLeaderReport(lock?.value).host : undefined;
+  const whoLeads = { leader: leader?.node ?? null, ...omitUndefined({ controllerHost }), mode: leader?.mode ?? null };
   return {
-    status: { leader: leader?.node ?? null, mode: leader?.mode ?? null, ineligible, declined } satisfies NomadStatus,
+    status: { ...whoLeads, ineligible, declined } satisfies NomadStatus,
     /** The oldest action comes first. */
     actions: ledgers
       .flatMap((ledger) =>

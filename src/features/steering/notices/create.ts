@@ -3,6 +3,7 @@ import { nomadSettingsFrom } from "../../../agents/nomad/settings.js";
 import type { Core } from "../../../feature.js";
 import { type Loops, onTick } from "../../../runtime/loops.js";
 import type { Placement } from "../../placement/create.js";
+import { NodeReports } from "./node-reports.js";
 import type { MovePlanner } from "../planner/move-planner.js";
 import type { HealthReader } from "../health/health-reader.js";
 import { MoveTracker } from "../moves/move-tracker.js";
@@ -65,6 +66,7 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
     ...leader,
   });
   const reports = new RebalancingReports({ consul, stays: () => planner.stays(), ...leader });
+  const nodeReports = new NodeReports({ consul, nomad: agents.nomad.userJobs, planner, ...leader });
   const ownNamespace = nomadSettingsFrom(settings.nomadEnv).namespace ?? "default";
   const permissions = new NamespacePermissions({ nomad, jobs: planner.jobs, ownNamespace, clock });
   const testPermissions = (signal: AbortSignal) =>
@@ -82,6 +84,12 @@ export function noticeLoops({ agents, settings, runtime }: Core, placement: Plac
       INTERVAL_MS,
       (signal) => reports.round(signal),
       consulHealth.health("consul rebalancing"),
+    ),
+    "node reports": onTick(
+      clock,
+      INTERVAL_MS,
+      (signal) => nodeReports.round(signal),
+      consulHealth.health("consul node reports"),
     ),
     "namespace permissions": onTick(clock, INTERVAL_MS, testPermissions, consulHealth.health("nomad namespaces")),
   };

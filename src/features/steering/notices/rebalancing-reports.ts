@@ -81,8 +81,9 @@ export class RebalancingReports {
     const isDue = sinceMs !== undefined && (isQuiet || (isSettled && nowMs - sinceMs >= DAY_MS));
     if (isDue && Math.abs(nowMs - reportedAtMs) >= MIN_INTERVAL_MS) {
       const { value: archive } = await consul.kvGet(archiveKey(datacenter), { signal });
-      const lines = reportLines(withArchive(archive?.value, moves).filter(isNew), stays, nowMs);
-      after = { report: { atMs: nowMs, sinceMs, lines }, waiting };
+      const all = withArchive(archive?.value, moves).filter(isNew);
+      const times = omitUndefined({ atMs: nowMs, sinceMs, untilMs: all.at(-1)?.atMs });
+      after = { report: { ...times, lines: reportLines(all, stays, nowMs) }, waiting };
     }
 
     const value = JSON.stringify(after);

@@ -9,7 +9,15 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 export type StoredRebalancing = ReturnType<typeof storedRebalancing.read>;
 const storedRebalancing = json.object({
   /** The report covers the moves that began before `atMs`. */
-  report: json.optional(json.object({ atMs: json.time, sinceMs: json.time, lines: json.array(json.text) })),
+  report: json.optional(
+    json.object({
+      atMs: json.time,
+      sinceMs: json.time,
+      /** The start of the last move. The first one began at `sinceMs`. Absent if nothing has moved. */
+      untilMs: json.optional(json.time),
+      lines: json.array(json.text),
+    }),
+  ),
   /** The start of the first move after that report. */
   roundSinceMs: json.optional(json.time),
   /** The jobs that wait to be rebalanced, by jobKey(). */

@@ -21,7 +21,7 @@ function sidecar(consul = new KvStore()) {
   const notifier = { isSender: true, queue: (message: Message) => void queued.push(message) };
   let nowMs = START_MS;
   const sender = () => ({ node: "web-4", datacenter: "eu" });
-  const messages = new LeaderMessages({ consul, notifier, sender, clock: { nowMs: () => nowMs } });
+  const messages = new LeaderMessages({ consul, notifier, sender, incidents: () => [], clock: { nowMs: () => nowMs } });
   return async (minute: number, failovers: Failover[], isSender = true) => {
     nowMs = START_MS + minute * MINUTE_MS;
     notifier.isSender = isSender;
@@ -61,6 +61,19 @@ describe("LeaderMessages", () => {
     expect(message?.text).not.toContain("<!channel>");
     expect(message?.text).toMatch(/\nIt began at 04:05:06 UTC. Details: hypercore cluster explain$/);
     expect([others, await roundAt(5, failovers)]).toEqual([[], []]);
+  });
+
+  test.each([
+    [0, "The move was made at 04:05:06 UTC."],
+    [2.5, "The moves were made from 04:05:06 to 04:07:36 UTC."],
+  ])("gives the times of a round whose last move came %d minutes after its first", async (minutes, text) => {
+    const consul = new KvStore();
+    const untilMs = START_MS + minutes * MINUTE_MS;
+    const report = { atMs: START_MS + 40 * MINUTE_MS, sinceMs: START_MS, untilMs, lines: ["IBRL has moved …"] };
+    await consul.kvPut(rebalancingKey("eu"), JSON.stringify({ report }));
+    const [message] = await sidecar(consul)(40, []);
+    expect(message?.text).toContain(`\n${text} Details`);
+    expect(message?.finding).toMatchObject({ sinceMs: START_MS, untilMs });
   });
 
   test("sends nothing for a target that no job follows", async () => {

@@ -108,6 +108,17 @@ describe("RebalancingReports", () => {
     ]);
   });
 
+  test("stores the times of the round's first and last move", async () => {
+    const cluster = await settledCluster();
+    cluster.stays = [waits("cart")];
+    const first = cluster.move("web");
+    await cluster.reportsWithin(4);
+    const last = cluster.move("web");
+    await cluster.reportsWithin(15);
+    const { report } = (await readRebalancing(cluster.consul, "dc1")).rebalancing;
+    expect(report).toMatchObject({ sinceMs: first.atMs, untilMs: last.atMs });
+  });
+
   test("counts only the moves that have helped", async () => {
     const cluster = await settledCluster();
     cluster.move("web");
