@@ -21,7 +21,7 @@ export interface RecordDigest {
   keyId: string;
   /** A hash that changes if the node's addresses, probe port, probe key or scan MTU change. */
   contact: string;
-  /** A hash that changes if the host ports of the node's workloads change. */
+  /** A hash that changes if the host ports of the node's workloads, its offer or the results of its calls change. */
   ports: string;
   /** The node publishes these random seeds, which select the peers that rate its reputation (quality/draw.ts). */
   draws: readonly string[];
@@ -55,8 +55,10 @@ export function hashPeerName(node: string): string {
 }
 
 /** Returns the names of the peers with which the state reports an active fault. */
-export function faultyPeers({ links = [] }: NodeState): string[] {
-  return links.flatMap(({ peer, faults = [] }) => (faults.some(({ untilMs }) => untilMs === undefined) ? [peer] : []));
+export function faultyPeers({ links = [], portTests = [] }: NodeState): string[] {
+  const faultyLinks = links.filter(({ faults = [] }) => faults.some(({ untilMs }) => untilMs === undefined));
+  const closedPorts = portTests.filter(({ isUnexpected }) => isUnexpected);
+  return [...new Set([...faultyLinks, ...closedPorts].map(({ peer }) => peer))];
 }
 
 /** Returns the KV key that lists the peers with active faults, or undefined if there are none. */
@@ -67,7 +69,11 @@ export function faultyPeersKey(record: NodeState): string | undefined {
 
 export function digestKey({ record, beaconId }: Verified<NodeState>): string {
   const { node, address, probe, scanMtu, workloads = [], draws = [] } = record;
-  const ports = workloads.flatMap(({ id, endpoints = [] }) => (endpoints.length === 0 ? [] : [[id, endpoints]]));
+  const ports = [
+    ...workloads.flatMap(({ id, endpoints = [] }) => (endpoints.length === 0 ? [] : [[id, endpoints]])),
+    ...(record.portOffer === undefined ? [] : [record.portOffer]),
+    ...(record.portTests ?? []),
+  ];
   const scans = scanMtu === undefined ? [] : [scanMtu];
   const contact = [address, probe?.address, probe?.port, probe?.publicKey, ...scans];
   return digestPrefix(node) + [beaconId, shortHash(contact, 16), shortHash(ports, 8), ...draws].join(".");

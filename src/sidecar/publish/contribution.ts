@@ -18,6 +18,8 @@ export interface RecordContribution {
     | "uptimes"
     | "offersHandshakes"
     | "handshakes"
+    | "portOffer"
+    | "portTests"
     | keyof WatchdogState
   >;
   /** Returns a reference to the newest signed record of a Nomad allocation's run, or undefined if there is none. */

@@ -5,6 +5,7 @@
  */
 import { hasFaultSeverityChanged } from "../../beacon/diagnosis/detect/present.js";
 import { handshakeStatusOf } from "../../beacon/records/codecs/handshake-codec.js";
+import type { PortTest } from "../../beacon/records/codecs/reach-codec.js";
 import type {
   Beacon,
   Cause,
@@ -151,12 +152,15 @@ function anyFieldDiffers<R>(before: R, now: R, fields: readonly (keyof R)[]): bo
  * A link fault that begins, changes or ends counts, and so does a new bandwidth test. A link that begins or gets its
  * first measurement counts at once while the node has fewer than eight, so that a new node publishes its links in its
  * first minute. After that it counts a minute after the last write. A link that ends does not count. Link measurements
- * and the coordinate change constantly, so they wait for the next write.
+ * and the coordinate change constantly, so they wait for the next write. A port's first test counts like a new link, so
+ * that a change of peers writes both together.
  */
 export const hasStateChanged: ChangeDetector<NodeState> = (before, now) =>
   hasClockStepped(before, now) ||
   ((!hasFullSetOfPeers(before) || now.issuedAtMs - before.issuedAtMs >= NEW_LINK_DELAY_MS) &&
-    hasNewLink(before, now)) ||
+    (hasNewLink(before, now) || hasNewPortTest(before, now))) ||
+  havePortFailuresChanged(before, now) ||
+  serializeOffer(before) !== serializeOffer(now) ||
   haveLinkFaultsChanged(before, now) ||
   havePeerFaultsChanged(before, now) ||
   hasNewCause(before, now) ||
@@ -187,6 +191,27 @@ function hasClockStepped(before: RecordHeader, now: RecordHeader): boolean {
 /** A host's first report counts, and so does the start or end of its fault. The figures wait for the next write. */
 function serializeHandshakes({ handshakes = [] }: NodeState): string {
   return handshakes.map((report) => `${report.nodeId} ${handshakeStatusOf(report)}`).join();
+}
+
+/** `reachedPorts` matters only to later callers, so it waits for the next write. */
+function serializeOffer({ portOffer }: NodeState): string {
+  return JSON.stringify({ ...portOffer, reachedPorts: undefined });
+}
+
+const portKeyOf = ({ peer, address, port }: PortTest): string => `${peer} ${address} ${port}`;
+
+function hasNewPortTest({ portTests: before = [] }: NodeState, { portTests: now = [] }: NodeState): boolean {
+  const written = new Set(before.map(portKeyOf));
+  return now.some((test) => !written.has(portKeyOf(test)));
+}
+
+/** Returns true if a tested port has closed or opened, or a new one fails unexpectedly. A dropped test does not count. */
+function havePortFailuresChanged({ portTests: before = [] }: NodeState, { portTests: now = [] }: NodeState): boolean {
+  const written = new Map(before.map((test) => [portKeyOf(test), test]));
+  return now.some((test) => {
+    const old = written.get(portKeyOf(test));
+    return old === undefined ? test.isUnexpected : old.failure?.what !== test.failure?.what;
+  });
 }
 
 /** Serializes the workloads for comparison, without their `proof` fields, which change constantly. */

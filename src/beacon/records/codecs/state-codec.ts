@@ -48,6 +48,7 @@ import {
   workloadBatchesField,
 } from "./workload-codec.js";
 import { handshakeFields } from "./handshake-codec.js";
+import { reachFields } from "./reach-codec.js";
 import { watchdogFields } from "./watchdog-codec.js";
 
 const MAX_POLICY_TAGS = 16;
@@ -340,6 +341,7 @@ const nodeStateFields = {
   ),
   ...watchdogFields,
   ...handshakeFields,
+  ...reachFields,
   /** Absent if the node has no history of any other. */
   uptimes: optional(uptimesField),
 };
