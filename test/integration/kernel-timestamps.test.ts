@@ -13,6 +13,7 @@ import { type Namespace, NamespaceNetwork, whyNoNamespaces } from "../harness/ne
 jest.setTimeout(90_000);
 
 const PROGRAM = join(import.meta.dirname, "../harness/probe-end-worker.js");
+const SENDER = join(import.meta.dirname, "../harness/departures-worker.js");
 /** These links take some tens of microseconds. The limit is wide, but far below the waits that the tests cause. */
 const MAX_MEDIAN_US = 2_000;
 
@@ -112,6 +113,25 @@ describe("the prober between two hosts", () => {
     expect(median(await nextExactUs(20))).toBeLessThan(MAX_MEDIAN_US);
     expect(samples().slice(0, 2)).toMatchObject([{ outcome: "discarded" }, { outcome: "discarded" }]);
   });
+
+  testUnless(whyNot ?? missing("nft"))(
+    "gives no packet the timestamp of an earlier one, after a refusal and a late ARP reply",
+    async () => {
+      const { a, b } = await hosts();
+      await sh(
+        a,
+        "sysctl -qw net.ipv4.neigh.eth0.mcast_solicit=1000 net.ipv4.neigh.eth0.retrans_time_ms=100",
+        "nft 'add table ip t; add chain ip t out { type filter hook output priority 0; }'",
+        "nft add rule ip t out ip daddr 10.77.0.9 drop",
+      );
+      // A veth pair answers ARP within the send call, so the second address appears only after the packet to it.
+      const answerLate = [...b.prefix, "ip address add 10.77.0.8/24 dev eth0"].join(" ");
+      const awaitReply = "until ip neighbour show 10.77.0.8 | grep -q lladdr; do sleep 0.05; done";
+      const steps = ["10.77.0.9", "10.77.0.8", `${answerLate}; ${awaitReply}`, "127.0.0.1", "127.0.0.1", "127.0.0.1"];
+      const output = await a.exec(process.execPath, SENDER, ...steps);
+      expect(output.trim().split("\n")).toEqual(["EPERM", "unknown", "within", "within", "within"]);
+    },
+  );
 
   labTest("keeps its timestamps after a flood of broadcasts to the probe port", async () => {
     const { a, b } = await hosts();

@@ -119,6 +119,11 @@ const REFUSALS = [
     text: "NODE has had no route for COUNT packets to PEER",
     cure: "Check the routes and interfaces of NODE with `ip route` and `ip address`.",
   },
+  {
+    name: "wireguard",
+    text: "The WireGuard tunnel of NODE has refused to send COUNT packets to PEER",
+    cure: "Run `wg show` on NODE, and check that a peer has an endpoint and that address among its allowed IPs.",
+  },
 ] as const;
 
 export type RefusalName = (typeof REFUSALS)[number]["name"];

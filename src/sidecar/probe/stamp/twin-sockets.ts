@@ -10,6 +10,7 @@ import { closeSync, openSync } from "node:fs";
 import { constants, devNull } from "node:os";
 import { getSystemErrorName } from "node:util";
 import type { ProbeEndpoint } from "../probe-settings.js";
+import { Departures, TIMESPEC_BYTES, timespecNs } from "./departures.js";
 import { KernelClock, type KernelTime } from "./kernel-clock.js";
 import type { Libc } from "./libc.js";
 
@@ -33,8 +34,8 @@ const DEPARTURE_TIMESTAMPS = 0x10 | 0x80 | 0x100 | 0x800;
 
 /** The size of a msghdr, and the offsets of its msg_control and msg_controllen. */
 const MSGHDR = { bytes: 56, controlAt: 32, controlBytesAt: 40 };
-/** A message of the error queue has two control messages: scm_timestamping, then sock_extended_err with ee_data. */
-const CONTROL = { bytes: 128, timespecAt: 16, sendNumberAt: 92 };
+/** A timestamp's two control messages need half of this. */
+const CONTROL_BYTES = 256;
 
 /** A socket in open mode replies to any number of addresses. */
 const MAX_CACHED_ADDRESSES = 256;
@@ -54,20 +55,24 @@ export class TwinSockets {
     monotonicNs: () => process.hrtime.bigint(),
     wallNs: () => {
       this.libc.clock_gettime(CLOCK_REALTIME, this.#timespec.address);
-      return timespecNs(this.#timespec);
+      return timespecNs(this.#timespec.view);
     },
   });
-  /** The kernel gives the next send at least this number. A refused send may or may not use one up. */
-  #nextSendNumber = 0;
+  readonly #departures: Departures;
   /** The descriptor to pass to Node's `bind`, which then owns it. */
   receiver = NO_SOCKET;
   #twin = NO_SOCKET;
 
   private constructor(private readonly libc: Libc) {
-    this.#timespec = this.#allocate(16);
-    this.#control = this.#allocate(CONTROL.bytes);
+    this.#timespec = this.#allocate(TIMESPEC_BYTES);
+    this.#control = this.#allocate(CONTROL_BYTES);
     this.#message = this.#allocate(MSGHDR.bytes);
     this.#message.view.setBigUint64(MSGHDR.controlAt, this.#control.address, true);
+    this.#departures = new Departures({
+      control: this.#control.view,
+      readErrorQueue: () => this.#readErrorQueue(),
+      toMonotonic: (wallNs) => this.#clock.toMonotonic(wallNs),
+    });
   }
 
   /**
@@ -97,19 +102,20 @@ export class TwinSockets {
   /** Returns when the packet arrived that Node.js has just read, at the monotonic time `readNs`. */
   arrival(readNs: bigint): KernelTime {
     if (this.libc.ioctl(this.receiver, SIOCGSTAMPNS, this.#timespec.address) < 0) return "unknown";
-    const atNs = this.#clock.toMonotonic(timespecNs(this.#timespec));
+    const atNs = this.#clock.toMonotonic(timespecNs(this.#timespec.view));
     // The kernel takes a moment to switch the timestamps on. For a packet without one, it returns the present time.
     return atNs !== "unknown" && atNs < readNs ? atNs : "unknown";
   }
 
   /** Returns when the packet entered the host's send queue. That is "unknown" if it was refused, or waits for ARP. */
   send(bytes: Uint8Array, to: ProbeEndpoint, onRefusal?: (code: string, to: ProbeEndpoint) => void): KernelTime {
+    const calledNs = process.hrtime.bigint();
     if (!this.#sendTo(bytes, to)) {
       onRefusal?.(getSystemErrorName(-this.libc.errno()), to);
       return "unknown";
     }
-    const wallNs = this.#readDeparture();
-    if (wallNs !== undefined) return this.#clock.toMonotonic(wallNs);
+    const leftNs = this.#departures.ofLatestSend(calledNs);
+    if (leftNs !== "unknown") return leftNs;
     // Broadcasts reach both sockets, and can fill the buffer that the error queue shares.
     while (this.#discardPacket(this.#twin));
     return "unknown";
@@ -157,21 +163,11 @@ export class TwinSockets {
     return this.libc.sendto(this.#twin, bytes, BigInt(bytes.length), 0, name.address, name.view.byteLength) >= 0n;
   }
 
-  /**
-   * Returns the first timestamp of the latest send. Each further device, as below a bridge or a tunnel, adds another.
-   * Those of earlier sends are skipped, and so are the late ones of packets that have waited for ARP.
-   */
-  #readDeparture(): bigint | undefined {
-    const earliest = this.#nextSendNumber++;
-    for (;;) {
-      this.#message.view.setUint32(MSGHDR.controlBytesAt, CONTROL.bytes, true);
-      if (this.libc.recvmsg(this.#twin, this.#message.address, MSG_ERRQUEUE) < 0n) return undefined;
-      // The kernel's number has 32 bits, and wraps around.
-      const ahead = (this.#control.view.getUint32(CONTROL.sendNumberAt, true) - earliest) | 0;
-      if (ahead < 0) continue;
-      this.#nextSendNumber += ahead;
-      return timespecNs(this.#control, CONTROL.timespecAt);
-    }
+  /** Returns the size of the control messages, or 0 if the queue is empty. */
+  #readErrorQueue(): number {
+    const { view, address } = this.#message;
+    view.setUint32(MSGHDR.controlBytesAt, CONTROL_BYTES, true);
+    return this.libc.recvmsg(this.#twin, address, MSG_ERRQUEUE) < 0n ? 0 : view.getUint32(MSGHDR.controlBytesAt, true);
   }
 
   /** Linux does not document which socket gets a packet, so this sends an empty one to the port itself. */
@@ -221,8 +217,4 @@ export class TwinSockets {
     const buffer = new ArrayBuffer(bytes);
     return { view: new DataView(buffer), address: this.libc.addressOf(buffer) };
   }
-}
-
-function timespecNs({ view }: Struct, at = 0): bigint {
-  return view.getBigInt64(at, true) * 1_000_000_000n + view.getBigInt64(at + 8, true);
 }

@@ -1,18 +1,23 @@
 /** Counts the packets that this host's kernel has refused to send, by peer and reason. It does no I/O. */
+import { getSystemErrorName } from "node:util";
 import type { RefusalName } from "../../../beacon/diagnosis/causes/sources.js";
 import type { Cause } from "../../../beacon/records/record.js";
 import type { KnownSender } from "../probe-settings.js";
 
-/**
- * An unconnected UDP socket gets no errors from routers, so all of these come from this host. The last three are those
- * of the routes `unreachable`, `prohibit` and `blackhole`.
- */
+/** Node.js has no name for this error of Linux, and gives a text with its number instead. */
+const ENOKEY = getSystemErrorName(-126);
+
+/** An unconnected UDP socket gets no errors from routers, so all of these come from this host. */
 const REFUSAL_BY_ERROR: Readonly<Record<string, RefusalName>> = {
   EPERM: "own-firewall",
   ENETUNREACH: "no-route",
+  // The routes `unreachable`, `prohibit` and `blackhole`.
   EHOSTUNREACH: "no-route",
   EACCES: "no-route",
   EINVAL: "no-route",
+  // No peer of the tunnel has the address among its allowed IPs, or that peer has no endpoint.
+  [ENOKEY]: "wireguard",
+  EDESTADDRREQ: "wireguard",
 };
 /** A count begins anew after this time without a refusal. */
 const FORGET_AFTER_MS = 60_000;

@@ -15,6 +15,13 @@ describe("RefusedSends", () => {
     ]);
     expect(sends.recent(65_000)).toEqual([]);
   });
+
+  test("names WireGuard for a removed peer and for one without an endpoint", () => {
+    const sends = new RefusedSends();
+    sends.setPeers([{ id: "b", address: "10.0.0.2" }]);
+    for (const code of ["Unknown system error -126", "EDESTADDRREQ"]) sends.add(code, "10.0.0.2", 0);
+    expect(sends.recent(0)).toMatchObject([{ counter: "wireguard", count: 2 }]);
+  });
 });
 
 describe("adviceText: refused sends", () => {
@@ -31,6 +38,12 @@ describe("adviceText: refused sends", () => {
       "host-4",
       ["probe", "tcp"],
       /^host-2 has had no route for 31 packets to host-4 since .*`ip address`\.$/,
+    ],
+    [
+      "wireguard",
+      "host-4",
+      ["probe", "tcp"],
+      /^The WireGuard tunnel of host-2 .* to host-4 since .*`wg show` on host-2/,
     ],
     ["own-firewall", "host-1", ["probe", "tcp"], /^Check the path between them/],
   ])("fits %s towards %s, if the link to host-4 drops %j", async (counter, peer, protocols, advice) => {
