@@ -87,6 +87,7 @@ const REASONS = {
         ? "The group has no healthy allocation on another good node."
         : `The group has fewer than ${needed} healthy allocations on other good nodes.`,
     unhealthy: (reason: UnhealthyAllocation) => `The move waits until the group is healthy. ${healthText(reason)}`,
+    "closed-client": closedClientText,
     "ranks-not-preferred": () => "The job's affinities treat this node and the better nodes alike.",
     "no-room": ({ obstacles }: { obstacles: readonly string[] }) =>
       `No node has room for another allocation: ${obstacles.join(", ")}.`,
@@ -153,6 +154,8 @@ const REASONS = {
     "unresponsive-node": ({ node }: { node: string }) =>
       `The move is on hold, because Nomad could still choose ${node}, ` +
       "which is unresponsive or has outdated metadata about whether it is in the target's zone.",
+    "untested-client": ({ nodes }: { nodes: readonly string[] }) =>
+      `The move waits up to ten minutes for a test of whether the other nodes reach the workloads of ${someNames(nodes)}.`,
     "clients-held": () =>
       "Nomad would choose the replacement's node by outdated ranks, which IBRL cannot correct while a job's update is stuck. " +
       "`hypercore cluster faults` names that job once this has lasted a few minutes.",
@@ -257,6 +260,16 @@ export function failedCallText(call: { namespace: string; error: string; permiss
     `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each ` +
     "namespace that you have named before. If you run sidecars with --enable-placement instead, " +
     "add the permission to their Nomad ACL policy."
+  );
+}
+
+function closedClientText({ nodes, isContainers }: { nodes: readonly string[]; isContainers: boolean }): string {
+  const [which, node] = nodes.length === 1 ? ["that client", quoteForShell(nodes[0] ?? "")] : ["each", "NODE"];
+  const repair = isContainers ? `Repair ${which} and start a container there` : `Repair ${which}`;
+  return (
+    `Nomad could choose ${someNames(nodes)}, whose ${isContainers ? "containers" : "dynamic ports"} the other nodes cannot reach. ` +
+    `${repair}, or make it ineligible. If your callers do reach it, ` +
+    `run \`hypercore silence add ${node} --kind workload-ports --accept\`.`
   );
 }
 
