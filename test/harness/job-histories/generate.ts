@@ -3,9 +3,16 @@ import { pick, type Random, seededRandom } from "../seeded-random.js";
 
 /**
  * What a release of a job does on the clients. A slow one becomes healthy, and one that hangs becomes unhealthy, only
- * when time passes.
+ * when time passes. One that misses its deadline serves, although Nomad has found it unhealthy.
  */
-export type Outcome = "works" | "is slow" | "hangs" | "crashes" | "crashes on most clients" | "fits nowhere";
+export type Outcome =
+  | "works"
+  | "is slow"
+  | "misses its deadline"
+  | "hangs"
+  | "crashes"
+  | "crashes on most clients"
+  | "fits nowhere";
 
 export type HistoryEvent =
   | { update: Outcome }
@@ -41,6 +48,8 @@ export interface JobShape {
 export interface JobHistory {
   name: string;
   shape: JobShape;
+  /** The outcome of the job's first release, if that is not "works". */
+  first?: Outcome;
   /** One event happens in each round. */
   events: readonly HistoryEvent[];
 }
@@ -71,6 +80,16 @@ export const HARMFUL_HISTORIES: readonly JobHistory[] = [
     events: [{ update: "crashes" }],
   },
 ];
+
+/** These system jobs serve, although their first deployment has missed its deadline. Only the last update is a good one. */
+export const NEVER_HEALTHY_HISTORIES: readonly JobHistory[] = (
+  ["crashes", "fits nowhere", "misses its deadline", "works"] as const
+).map((update) => ({
+  name: `never-healthy-${update.replaceAll(" ", "-")}`,
+  shape: PLAIN_SYSTEM_JOB,
+  first: "misses its deadline",
+  events: [{ update }],
+}));
 
 /** No update of these jobs fails, but an older version runs for a while. None may get the advice to revert. */
 export const HEALTHY_HISTORIES: readonly JobHistory[] = [
@@ -115,7 +134,9 @@ export function generateHistory(seed: number, rounds: number): JobHistory {
     else if (hasUpdate && draw < 0.7) events.push(pick(isLucky ? IN_GOOD_UPDATE : IN_ANY_UPDATE, random));
     else events.push(pick(hasDrain ? [...CHORES, ...AFTER_DRAIN, ...AFTER_DRAIN] : CHORES, random));
   }
-  return { name: `seed-${seed}`, shape, events };
+  const hasSystemDeployments = shape.type === "system" && shape.maxParallel > 0 && !shape.hasOldClient;
+  const isLate = hasSystemDeployments && random() < 0.25;
+  return { name: `seed-${seed}`, shape, events, ...(isLate && { first: "misses its deadline" }) };
 }
 
 function generateShape(random: Random): JobShape {

@@ -58,6 +58,7 @@ export class ImitatedClient {
     if (outcome === "crashes") return this.#report(allocation, "failed", false);
     if (ClientStatus === "pending") return this.#report(allocation, "running");
     if (this.isOld || !isAwaitingHealth(allocation)) return;
+    if (outcome === "misses its deadline") return this.#report(allocation, "running", false);
     if (outcome === "works" || hasTimePassed) await this.#report(allocation, "running", outcome !== "hangs");
   }
 

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { connectNomad } from "../../../src/agents/nomad/connect.js";
 import { type NomadSettings, nomadSettingsFrom } from "../../../src/agents/nomad/settings.js";
-import { heldIds, holdsOn, type StuckJob } from "../../../src/agents/nomad/steering/stuck-job.js";
+import { hasFailed, heldIds, holdsOn, type StuckJob } from "../../../src/agents/nomad/steering/stuck-job.js";
 import { forEachConcurrently } from "../../../src/base/for-each-concurrently.js";
 import type { JobHistory } from "./generate.js";
 import type { Allocation } from "./imitated-client.js";
@@ -19,7 +19,7 @@ export interface Findings {
   harms: Map<string, string>;
   /** The jobs whose updates all succeeded, but which still held their clients after two minutes. */
   needlessHolds: Map<string, string>;
-  /** The jobs whose updates all succeeded, but which IBRL advised reverting, if only for a moment. */
+  /** The jobs whose updates all succeeded, but which IBRL advised reverting or repairing, if only for a moment. */
   needlessReverts: Map<string, string>;
 }
 
@@ -102,10 +102,10 @@ class Trial {
   async #check(aheadMs: number): Promise<StuckJob[]> {
     const stuck = await this.stuckJobsAfter(aheadMs);
     const { needlessHolds, needlessReverts } = this.#findings;
-    for (const { jobId, revertTo } of stuck) {
+    for (const { jobId, ...verdict } of stuck) {
       const job = this.jobs.find(({ id }) => id === jobId);
       if (!job?.haveAllUpdatesSucceeded) continue;
-      if (revertTo !== undefined) needlessReverts.set(jobId, this.#describe(job, "is to be reverted"));
+      if (hasFailed(verdict)) needlessReverts.set(jobId, this.#describe(job, "is to be reverted or repaired"));
       if (aheadMs > 0 && !job.isOutcomeOpen) needlessHolds.set(jobId, this.#describe(job, "holds its clients"));
     }
     return stuck;
@@ -159,7 +159,7 @@ class Trial {
     await forEachConcurrently(this.jobs, MAX_CONCURRENT_JOBS, act);
   }
 
-  #describe({ history: { shape, events } }: PlayedJob, finding: string): string {
-    return `${finding}, after ${JSON.stringify(events.slice(0, this.#round))} of ${JSON.stringify(shape)}`;
+  #describe({ history: { shape, first, events } }: PlayedJob, finding: string): string {
+    return `${finding}, after ${JSON.stringify(events.slice(0, this.#round))} of ${JSON.stringify({ ...shape, first })}`;
   }
 }

@@ -19,7 +19,7 @@ const CLIENTS = 4;
 const SECOND_NS = 1e9;
 /** No timer of this length ends during a test. */
 const HOUR_NS = 3_600 * SECOND_NS;
-const FIRST_RELEASE: Release = { outcome: "works", isRejected: false };
+const GOOD_RELEASE: Release = { outcome: "works", isRejected: false };
 
 const releaseNumberOf = ({ TaskGroups }: Job) => Number(TaskGroups[0]?.Tasks[0]?.Env?.RELEASE);
 const isGood = ({ outcome, isRejected }: Release) => !isRejected && (outcome === "works" || outcome === "is slow");
@@ -29,11 +29,11 @@ export class PlayedJob {
   readonly id: string;
   readonly clients: readonly ImitatedClient[];
   allocations: readonly Allocation[] = [];
-  readonly #releases = [FIRST_RELEASE];
+  readonly #releases: [Release, ...Release[]];
   /** A revert and a change in place give the same release a new version. */
   readonly #releaseByVersion = new Map<number, Release>();
   #wasInterrupted = false;
-  #wanted = FIRST_RELEASE;
+  #wanted: Release;
   /** Nomad never places a release if its deployment has adopted the last one's canary, on a draining client. */
   #isUnplaced = false;
   #drained: ImitatedClient | undefined;
@@ -45,6 +45,8 @@ export class PlayedJob {
     private readonly server: LoneServer,
   ) {
     this.id = history.name;
+    this.#wanted = { outcome: history.first ?? "works", isRejected: false };
+    this.#releases = [this.#wanted];
     const isOld = (index: number) => history.shape.hasOldClient && index === CLIENTS - 1;
     this.clients = Array.from(
       { length: CLIENTS },
@@ -53,7 +55,7 @@ export class PlayedJob {
   }
 
   get haveAllUpdatesSucceeded(): boolean {
-    return !this.#wasInterrupted && !this.#isUnplaced && this.#releases.every(isGood);
+    return !this.#wasInterrupted && !this.#isUnplaced && [this.#wanted, ...this.#releases.slice(1)].every(isGood);
   }
 
   /**
@@ -96,7 +98,7 @@ export class PlayedJob {
           Count: (job.TaskGroups[0]?.Count ?? 0) + 1,
         });
       case "revert":
-        this.#wanted = FIRST_RELEASE;
+        this.#wanted = this.#releases[0];
         return this.#attempt(`job/${id}/revert`, { JobID: id, JobVersion: 0 });
       case "time passes":
         this.#aged = new Set(this.allocations.map(({ ID }) => ID));
@@ -179,7 +181,7 @@ export class PlayedJob {
   }
 
   async #releaseOf({ ID, JobVersion, TaskGroup }: Allocation): Promise<Release> {
-    if (TaskGroup !== "web") return FIRST_RELEASE;
+    if (TaskGroup !== "web") return GOOD_RELEASE;
     if (!this.#releaseByVersion.has(JobVersion)) {
       const { Job } = await this.server.api<{ Job: Job }>(`allocation/${ID}`);
       this.#releaseByVersion.set(Job.Version, this.#releases[releaseNumberOf(Job)] as Release);

@@ -12,6 +12,7 @@ import { listedClientFields } from "./clients.js";
 import { isActiveDeployment } from "./health.js";
 import {
   canaryGroupsOf,
+  hasFailed,
   type JobUpdate,
   judgeUpdate,
   NO_UNUSUAL_CLIENTS,
@@ -85,7 +86,7 @@ export function stuckJobFinder(deps: StuckJobFinderDeps): FindStuckJobs {
     const reach = job.isSystem ? { pool, datacenters } : { clientIds: new Set(allocations.map((one) => one.clientId)) };
     const verdict = judgeUpdate(update, await readClients(reach, options));
     const stuck = verdict && { ...verdict, reach, ...name };
-    if (job.isSystem && stuck?.revertTo !== undefined) failedSystemJobs.set(revisionKey(listed), { state, job: stuck });
+    if (job.isSystem && stuck && hasFailed(stuck)) failedSystemJobs.set(revisionKey(listed), { state, job: stuck });
     return stuck;
   };
 

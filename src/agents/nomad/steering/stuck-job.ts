@@ -47,9 +47,11 @@ export interface JobRevert extends JobName {
 }
 
 export interface StuckJob extends JobName {
-  /** Undefined while nothing shows that the update has failed. */
+  /** Undefined while nothing shows that the update has failed, and if the job needs a repair. */
   revertTo: number | undefined;
-  /** True if the update continues only with each further evaluation. Any other hold without a revert ends by itself. */
+  /** True if the update has failed, and no older version that still runs was ever healthy. */
+  needsRepair?: true;
+  /** True if the update continues only with each further evaluation. Any other hold that has not failed ends by itself. */
   needsEvaluation?: true;
   /** A change of any of these clients makes Nomad evaluate the job. A datacenter can contain the wildcard `*`. */
   reach: { pool: string; datacenters: readonly string[] } | { clientIds: ReadonlySet<string> };
@@ -68,25 +70,50 @@ export interface Hold {
   clients: readonly HoldableClient[];
 }
 
+type Verdict = Pick<StuckJob, "revertTo" | "needsRepair" | "needsEvaluation">;
+
+/** True if the job stays stuck until a person reverts or repairs it. */
+export function hasFailed({ revertTo, needsRepair }: Verdict): boolean {
+  return revertTo !== undefined || needsRepair === true;
+}
+
 /** Returns undefined if an evaluation of the job is harmless. */
-export function judgeUpdate(
-  update: JobUpdate,
-  clients: UnusualClients,
-): Pick<StuckJob, "revertTo" | "needsEvaluation"> | undefined {
+export function judgeUpdate(update: JobUpdate, clients: UnusualClients): Verdict | undefined {
   const exposed = update.allocations.filter(({ clientId }) => !clients.unready.has(clientId));
-  const olderVersion = olderVersionRunning(exposed, update.version);
-  if (olderVersion === undefined) return undefined;
-  const state = update.isSystem ? systemState(update, exposed, clients.old) : serviceState(update);
+  if (update.isSystem) return judgeSystemUpdate(update, exposed, clients.old);
+  const revertTo = olderVersionRunning(exposed, update.version);
+  return revertTo !== undefined && isServiceStalled(update) ? { revertTo } : undefined;
+}
+
+/**
+ * Nomad judges an allocation's health only once. One that has missed its deadline can serve for months, so it is
+ * protected too. But it can also be what a revert has yet to replace, so its version is never advised.
+ */
+function judgeSystemUpdate(
+  update: JobUpdate,
+  exposed: JobUpdate["allocations"],
+  oldClients: ReadonlySet<string>,
+): Verdict | undefined {
+  const outdated = exposed.filter((one) => one.isLive && one.jobVersion < update.version);
+  if (!outdated.some(({ status }) => status === "running")) return undefined;
+  const revertTo = olderVersionRunning(withoutUnhealthyVersions(outdated), update.version);
+  const state = systemState(update, outdated, { oldClients, canRevert: revertTo !== undefined });
   if (state === "harmless") return undefined;
-  return state === "stalled"
-    ? { revertTo: olderVersion }
-    : { revertTo: undefined, ...(state === "halted" && { needsEvaluation: true }) };
+  if (state === "stalled") return { revertTo, ...(revertTo === undefined && { needsRepair: true }) };
+  return { revertTo: undefined, ...(state === "halted" && { needsEvaluation: true }) };
+}
+
+/** An allocation that was placed after its version's deployment has no health, so the others speak for it. */
+function withoutUnhealthyVersions(allocations: readonly Allocation[]): Allocation[] {
+  const byVersion = Map.groupBy(allocations, ({ jobVersion }) => jobVersion);
+  return [...byVersion.values()].flatMap((some) =>
+    some.some(({ wasHealthy }) => wasHealthy === false) ? some.filter(({ wasHealthy }) => wasHealthy) : some,
+  );
 }
 
 /**
  * Returns the oldest version before `version` that still runs, because no later one has replaced all of its allocations.
- * An unhealthy allocation does not count: it is what a revert has yet to replace. If only such allocations are left, a
- * write can therefore also replace them by a new version that is no better.
+ * An unhealthy allocation does not count: it is what a revert has yet to replace.
  */
 export function olderVersionRunning(allocations: readonly Allocation[], version: number): number | undefined {
   const running = allocations.filter(
@@ -96,15 +123,13 @@ export function olderVersionRunning(allocations: readonly Allocation[], version:
   return oldest < version ? oldest : undefined;
 }
 
-type UpdateState = "harmless" | "starting" | "halted" | "stalled";
-
 /** A service's deployment limits its update even after it has failed, but Nomad collects it once its allocations have ended. */
-function serviceState({ version, canaryGroups, deployment, isEvaluated, allocations }: JobUpdate): UpdateState {
+function isServiceStalled({ version, canaryGroups, deployment, isEvaluated, allocations }: JobUpdate): boolean {
   // The evaluation that is due makes the deployment.
-  if (!isEvaluated) return "harmless";
-  if (deployment === undefined) return "stalled";
+  if (!isEvaluated) return false;
+  if (deployment === undefined) return true;
   // Nothing of a rejected canary's deployment runs, so Nomad can collect that deployment at any moment.
-  return deployment === "failed" && lacksCanary(canaryGroups, allocations, version) ? "stalled" : "harmless";
+  return deployment === "failed" && lacksCanary(canaryGroups, allocations, version);
 }
 
 /** A group that the update does not change gets the new version in place, so each group is judged by itself. */
@@ -121,19 +146,25 @@ export function lacksCanary(canaryGroups: readonly string[], allocations: readon
  * Without a deployment, a rolling update halts after its first allocations. A version that works only there looks like a
  * good one, and nothing would stop our writes from spreading it to every client.
  */
-function systemState(update: JobUpdate, exposed: readonly Allocation[], oldClients: ReadonlySet<string>): UpdateState {
+function systemState(
+  update: JobUpdate,
+  outdated: JobUpdate["allocations"],
+  { oldClients, canRevert }: { oldClients: ReadonlySet<string>; canRevert: boolean },
+): "harmless" | "starting" | "halted" | "stalled" {
   const { version, deployment, allocations } = update;
   if (!update.isEvaluated) return "starting";
-  const getsNoDeployment = !update.wantsDeployments || oldClients.size > 0;
-  const isUnderWay = deployment === "running" || (deployment === undefined && getsNoDeployment);
   const current = allocations.filter(({ jobVersion }) => jobVersion === version);
-  if (!isUnderWay || current.some((one) => one.status === "failed" || one.wasHealthy === false)) return "stalled";
-  const outdatedGroups = new Set(
-    exposed.filter((one) => one.isLive && one.jobVersion < version).map(({ group }) => group),
-  );
+  if (current.some((one) => one.status === "failed" || one.wasHealthy === false)) return "stalled";
+  const outdatedGroups = new Set(outdated.map(({ group }) => group));
   const eachGroupHas = (test: (one: JobUpdate["allocations"][number]) => boolean) =>
     [...outdatedGroups].every((group) => current.some((one) => one.group === group && one.isLive && test(one)));
-  if (!eachGroupHas(() => true)) return "stalled";
+  // A revert takes over the allocations that the bad version has not reached, so they are older than that version's.
+  const oldestMs = outdated.reduce((most, { ageMs }) => Math.max(most, ageMs), 0);
+  const isBetter = !canRevert && eachGroupHas((one) => one.wasHealthy ?? one.ageMs >= oldestMs);
+  if (deployment === undefined && isBetter) return "harmless";
+  const getsNoDeployment = !update.wantsDeployments || oldClients.size > 0;
+  const isUnderWay = deployment === "running" || (deployment === undefined && getsNoDeployment);
+  if (!isUnderWay || !eachGroupHas(() => true)) return "stalled";
   if (deployment === undefined)
     return update.replacesAllAtOnce && eachGroupHas(({ wasHealthy }) => wasHealthy === true) ? "harmless" : "halted";
   // A running deployment counts an allocation against `max_parallel` until its health is known.
@@ -188,7 +219,7 @@ export function revertCommand({ namespace, jobId, revertTo }: JobRevert): string
   return `nomad job revert -namespace ${quoteForShell(namespace)} ${quoteForShell(jobId)} ${revertTo}`;
 }
 
-/** Returns the commands that end these holds. The others end by themselves. */
+/** Returns the commands that end these holds. The others need a repair of the job, or end by themselves. */
 export function releaseCommands(holds: readonly Hold[]): string[] {
   return holds.flatMap(({ job: { revertTo, needsEvaluation, namespace, jobId } }) => {
     if (revertTo !== undefined) return revertCommand({ namespace, jobId, revertTo });
@@ -205,6 +236,11 @@ export function holdText(holds: readonly Hold[]): string {
 
 export function releaseText(hold: Hold): string {
   const names = someNames(hold.clients.map(({ name }) => name).sort());
+  if (hold.job.needsRepair)
+    return (
+      `No older version of ${hold.job.jobId} that still runs was ever healthy, so there is none to revert to. ` +
+      `To release ${names}, run a version that becomes healthy: repair the job's check, or raise its \`healthy_deadline\`.`
+    );
   const [command] = releaseCommands([hold]);
   if (command === undefined) return `IBRL releases ${names} when a new allocation of ${hold.job.jobId} is healthy.`;
   return hold.job.needsEvaluation

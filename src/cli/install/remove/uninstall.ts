@@ -1,6 +1,6 @@
 /** Plans and carries out `hypercore uninstall`. The record is changed last, so a second run finishes an interrupted one. */
 import { nomadHas } from "../../../agents/nomad/admin/versions.js";
-import { type Hold, releaseCommands } from "../../../agents/nomad/steering/stuck-job.js";
+import { type Hold, releaseCommands, releaseText } from "../../../agents/nomad/steering/stuck-job.js";
 import { FEDERATION_NODES_PREFIX, KV_ROOT, SERVICE_NAME } from "../../../beacon/records/consul-documents.js";
 import { RANK_KEY_PREFIX } from "../../../features/steering/ranks/rank.js";
 import { ledgerKey } from "../../../features/placement/leader/ledger-key.js";
@@ -94,10 +94,13 @@ export async function removeInstall(connections: Connections, removal: Removal, 
 
 function heldLeftover(holds: readonly Hold[], purges: boolean): Leftover {
   const clients = new Set(holds.flatMap((hold) => hold.clients.map(({ name }) => name)));
+  // No command ends the hold of a job that needs a repair.
+  const repairs = holds.flatMap((hold) => (hold.job.needsRepair ? `${releaseText(hold)} ` : []));
   return {
     what:
       `The metadata, volumes and eligibility of ${someNames([...clients].sort())} were left as they are, because a ` +
-      `change could make Nomad resume the unfinished update of ${listText(holds.map(({ job }) => job.jobId))}. To finish`,
+      `change could make Nomad resume the unfinished update of ${listText(holds.map(({ job }) => job.jobId))}. ` +
+      `${repairs.join("")}To finish`,
     commands: [...releaseCommands(holds), `hypercore uninstall${purges ? " --purge" : ""}`],
   };
 }

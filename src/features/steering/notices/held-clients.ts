@@ -1,7 +1,7 @@
 /** Tracks the stuck jobs that keep the leader from changing clients. */
 import { NomadError } from "../../../agents/nomad/api.js";
 import { jobKey, toJobName } from "../../../agents/nomad/job-name.js";
-import { releaseText } from "../../../agents/nomad/steering/stuck-job.js";
+import { hasFailed, releaseText } from "../../../agents/nomad/steering/stuck-job.js";
 import type { UpdateGuard } from "../update-guard.js";
 import { MAX_ENTRIES, seenNow, type StoredNotices } from "./stored-notices.js";
 
@@ -12,7 +12,7 @@ type Entries = StoredNotices["holdingJobs"];
 
 /**
  * A due entry stays for as long as its job is stuck. Otherwise a fault that comes and goes, or the hold-down of a new
- * leader, would cause one message after another. There is only one message for all jobs, so a job that needs a revert is
+ * leader, would cause one message after another. There is only one message for all jobs, so a job whose update has failed is
  * due together with the first.
  */
 export async function reviewHoldingJobs(
@@ -29,7 +29,7 @@ export async function reviewHoldingJobs(
     ...toJobName(hold.job),
     reason: releaseText(hold),
     sinceMs,
-    isDue: isDue || (isAnyDue && hold.job.revertTo !== undefined),
+    isDue: isDue || (isAnyDue && hasFailed(hold.job)),
   }));
   const unseen = before.filter((one) => one.isDue && seen.every((other) => jobKey(other) !== jobKey(one)));
   return [...seen, ...(await stillStuck(unseen, guard, signal))].slice(0, MAX_ENTRIES);

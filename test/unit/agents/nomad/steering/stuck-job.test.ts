@@ -15,6 +15,7 @@ function allocation(jobVersion: number, given: Partial<Allocation> = {}): Alloca
 const FAILED = { status: "failed", isLive: false };
 const STOPPED = { status: "complete", isLive: false };
 const HEALTHY = { wasHealthy: true };
+const UNHEALTHY = { wasHealthy: false };
 const LASTING = { ageMs: 90_000 };
 const SYSTEM = {
   version: 5,
@@ -27,9 +28,10 @@ const SYSTEM = {
 } as const;
 const SERVICE = { ...SYSTEM, isSystem: false, canaryGroups: ["web"] } as const;
 
-/** Returns the version to revert to, "evaluate" or "waits" for a hold without that advice, or undefined if there is no hold. */
+/** Returns the version to revert to, "repair", "evaluate" or "waits" for a hold without that advice, or undefined if there is no hold. */
 function revertOf(update: JobUpdate, oldClients: string[] = []) {
   const verdict = judgeUpdate(update, { unready: new Set(["down"]), old: new Set(oldClients) });
+  if (verdict?.needsRepair) return "repair";
   return verdict && (verdict.revertTo ?? (verdict.needsEvaluation ? "evaluate" : "waits"));
 }
 
@@ -109,6 +111,42 @@ describe("judgeUpdate", () => {
     expect(revertOf({ ...SYSTEM, allocations: [allocation(4, { wasHealthy: false }), allocation(5)] })).toBeUndefined();
   });
 
+  describe("of a system job that has served for months since it missed its deadline", () => {
+    const late = allocation(0, { ...UNHEALTHY, ageMs: 1e10 });
+
+    test.each([
+      ["crashes", "failed", [allocation(5, FAILED)], "repair"],
+      ["crashes, and Nomad has collected it", undefined, [], "repair"],
+      ["crashes, and is placed again without a deployment", undefined, [allocation(5, LASTING)], "repair"],
+      ["works on only one client", "running", [allocation(5, HEALTHY), allocation(5, FAILED)], "repair"],
+      ["runs only in another group", undefined, [allocation(5, { ...HEALTHY, group: "cache" })], "repair"],
+      ["misses its deadline too", "failed", [allocation(5, UNHEALTHY)], "repair"],
+      ["was rejected", "failed", [allocation(5, HEALTHY)], "repair"],
+      ["is starting", "running", [allocation(5)], "waits"],
+      ["is healthy", "running", [allocation(5, HEALTHY)], undefined],
+      ["is healthy, and has no deployment", undefined, [allocation(5, HEALTHY)], undefined],
+      ["crashes after one that was healthy", "failed", [allocation(4, HEALTHY), allocation(5, FAILED)], 4],
+      ["crashes, beside a client that has joined since", "failed", [allocation(0), allocation(5, FAILED)], "repair"],
+    ] as const)("judges an update that %s", (_, deployment, others, expected) => {
+      expect(revertOf({ ...SYSTEM, deployment, allocations: [late, ...others] })).toBe(expected);
+    });
+
+    test("does not advise the bad version if the revert misses its deadline again", () => {
+      const allocations = [allocation(4, UNHEALTHY), { ...late, jobVersion: 5 }];
+      expect(revertOf({ ...SYSTEM, deployment: "failed", allocations })).toBe("repair");
+    });
+
+    test("lets a revert finish beside an old client, but no untried version", () => {
+      const withCurrent = (ageMs: number) => [allocation(4, { ...UNHEALTHY, ...LASTING }), allocation(5, { ageMs })];
+      expect(revertOf({ ...SYSTEM, allocations: withCurrent(1e10) }, ["legacy"])).toBeUndefined();
+      expect(revertOf({ ...SYSTEM, allocations: withCurrent(70_000) }, ["legacy"])).toBe("evaluate");
+    });
+
+    test("holds nothing for a service in that state", () => {
+      expect(revertOf({ ...SERVICE, allocations: [late, allocation(5, FAILED)] })).toBeUndefined();
+    });
+  });
+
   test("names the last complete version after two failed updates", () => {
     const allocations = [allocation(4), allocation(2), allocation(1, STOPPED)];
     expect(revertOf({ ...SYSTEM, allocations })).toBe(2);
@@ -134,6 +172,10 @@ describe("releaseText", () => {
   test.each([
     [{ revertTo: 6 }, "To release host-a, run `nomad job revert -namespace ops logs 6`."],
     [{ revertTo: undefined }, "IBRL releases host-a when a new allocation of logs is healthy."],
+    [
+      { revertTo: undefined, needsRepair: true },
+      "No older version of logs that still runs was ever healthy, so there is none to revert to. To release host-a, run a version that becomes healthy: repair the job's check, or raise its `healthy_deadline`.",
+    ],
     [
       { revertTo: undefined, needsEvaluation: true },
       "Nomad makes no deployment for logs. To release host-a, repeat `nomad job eval -namespace ops logs` until every client has the new version.",
