@@ -3,13 +3,13 @@
  * datacenter is evaluated alone, and its candidates get the names NODE.DATACENTER afterwards.
  */
 import { federatedName, type NodeView } from "../beacon/trust/node-view.js";
-import { decide, type DecideInput, type Decision } from "./decide.js";
+import { decide, type DecideInput, type Decision, type WarnedNodes } from "./decide.js";
 import type { Candidate, CandidateLink } from "./evaluate/candidate.js";
 import { areReputationsPending, buildCandidates } from "./evaluate/candidates.js";
 import type { PolicyInputs } from "./evaluate/policy-inputs.js";
 import { selectedInstances, type ServiceNodes } from "./evaluate/target-ends.js";
 import type { LinkTarget, TrafficPart } from "./file/policy.js";
-import { nodesWithWarnings } from "./node-warnings.js";
+import { warningsByCause } from "./node-warnings.js";
 
 export interface DatacenterNodes {
   name: string;
@@ -26,13 +26,17 @@ interface WanInput extends Pick<DecideInput, "policies" | "request" | "nowMs"> {
 
 export function decideAcrossDatacenters(input: WanInput): Promise<Decision> {
   const { datacenters, nowMs } = input;
-  const warned = datacenters.flatMap(({ name: datacenter, nodes }) =>
-    [...nodesWithWarnings(nodes, nowMs)].map(([node, why]) => [federatedName({ node, datacenter }), why] as const),
-  );
+  const warnings = datacenters.map(({ name, nodes }) => ({ datacenter: name, ...warningsByCause(nodes, nowMs) }));
+  const warnedAs = (cause: keyof WarnedNodes) =>
+    new Map(
+      warnings.flatMap(({ datacenter, [cause]: reasons }) =>
+        [...reasons].map(([node, why]) => [federatedName({ node, datacenter }), why] as const),
+      ),
+    );
   return decide({
     ...input,
     nodes: datacenters.flatMap(({ nodes }) => nodes.map(withDatacenterInName)),
-    warned: new Map(warned),
+    warned: { starved: warnedAs("starved"), faulty: warnedAs("faulty") },
     // A datacenter that is too small for reputations must not lose by that.
     unrated: datacenters.some(({ nodes }) => areReputationsPending(nodes)),
     candidatesFor: (needed) => datacenters.flatMap((datacenter) => candidatesOf(datacenter, needed, input)),

@@ -31,7 +31,7 @@ import { type PolicyInputs, policyInputsOf } from "./evaluate/policy-inputs.js";
 import type { Policy, ScoreRange, TrafficPart } from "./file/policy.js";
 import { Ranking } from "./evaluate/ranking.js";
 import { basePriceWarning, hasPrice, partlyPricedWarning, substitutePrice } from "./evaluate/unset-prices.js";
-import { nodesWithWarnings } from "./node-warnings.js";
+import { warningsByCause } from "./node-warnings.js";
 
 export type PolicyRole = (typeof POLICY_ROLES)[number];
 /**
@@ -75,6 +75,10 @@ export interface MoveReason {
   brokenForMs?: number;
 }
 
+/** The nodes that are chosen only if no better one can be, with the reason for each. */
+export type WarnedNodes = Readonly<Record<"starved" | "faulty", ReadonlyMap<string, string>>>;
+export const NONE_WARNED: WarnedNodes = { starved: new Map(), faulty: new Map() };
+
 export interface DecideInput extends CandidateContext, Pick<PolicyInputs, "acceptsFederated"> {
   nodes: readonly NodeView[];
   policies: Policies;
@@ -83,11 +87,8 @@ export interface DecideInput extends CandidateContext, Pick<PolicyInputs, "accep
   among?: ReadonlySet<string>;
   /** False for a node that should appear in the ranking, but that the caller will not choose. */
   mayTake?: (node: string) => boolean;
-  /**
-   * The nodes that are chosen only if no other node can be, with the reason for each. The default is
-   * nodesWithWarnings().
-   */
-  warned?: ReadonlyMap<string, string>;
+  /** The default is warningsByCause(). */
+  warned?: WarnedNodes;
   /** A caller whose nodes are not one cluster, or that corrects their values, builds the candidates itself. */
   candidatesFor?: (needed: PolicyInputs) => Candidate[];
   /** The default is areReputationsPending(). */
@@ -204,17 +205,20 @@ export class Decision {
   }
 }
 
+/** Decides among the sound nodes. If none of them will do, it adds the starved ones, and then the faulty ones. */
 export async function decide(input: DecideInput): Promise<Decision> {
-  const { nodes, nowMs, request = {}, mayTake = () => true, warned = nodesWithWarnings(nodes, nowMs) } = input;
+  const { nodes, nowMs, request = {}, mayTake = () => true, warned = warningsByCause(nodes, nowMs) } = input;
   const among = [...(input.among ?? nodes.map(({ name }) => name))];
-  const leftOut = among.flatMap((node) => {
-    const reason = warned.get(node);
-    return reason === undefined ? [] : [{ node, reason }];
-  });
-  if (leftOut.length > 0) {
+  const tiers = [warned.starved, warned.faulty].filter((tier) => among.some((node) => tier.has(node)));
+  for (const first of tiers.keys()) {
+    const avoided = new Map(tiers.slice(first).flatMap((tier) => [...tier]));
+    const leftOut = among.flatMap((node) => {
+      const reason = avoided.get(node);
+      return reason === undefined ? [] : [{ node, reason }];
+    });
     const decision = await decideFromViews({
       ...input,
-      among: new Set(among.filter((node) => !warned.has(node))),
+      among: new Set(among.filter((node) => !avoided.has(node))),
       request: { ...request, leftOut: [...leftOut, ...(request.leftOut ?? [])] },
     });
     if (decision.usable().some(({ node }) => mayTake(node))) return decision;

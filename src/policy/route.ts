@@ -3,7 +3,7 @@
  * by ID.
  */
 import { isInService } from "../beacon/trust/node-view.js";
-import { decide, type DecideInput, type Decision } from "./decide.js";
+import { decide, type DecideInput, type Decision, NONE_WARNED } from "./decide.js";
 import type { CandidateStatus, Evaluator } from "./evaluate/evaluator.js";
 import { JsonEvaluator } from "./evaluate/json-evaluator.js";
 import { type TargetContext, targetEnds } from "./evaluate/target-ends.js";
@@ -64,18 +64,14 @@ function isMissing(target: LinkTarget, context: TargetContext): boolean {
 }
 
 async function rankInstances(instances: readonly Instance[], input: DecideInput): Promise<Route> {
-  const { faulty, starved } = warningsByCause(input.nodes, input.nowMs);
+  const { faulty, starved } = input.warned ?? warningsByCause(input.nodes, input.nowMs);
   const among = new Set(instances.map(({ node }) => node));
-  const decision = await decide({ warned: new Map([...starved, ...faulty]), ...input, among });
-  const first = instancesInOrder(instances, decision);
   // A starved node still serves, and its load must not fall on the others for want of an address.
-  const behind = new Set(
-    [...starved.keys()].filter(
-      (node) => among.has(node) && !faulty.has(node) && !first.some((one) => one.node === node),
-    ),
-  );
-  const last =
-    behind.size === 0 ? [] : instancesInOrder(instances, await decide({ ...input, among: behind, warned: new Map() }));
+  const decision = await decide({ ...input, among, warned: { ...NONE_WARNED, faulty } });
+  const ranked = instancesInOrder(instances, decision);
+  const first = ranked.filter(({ node }) => !starved.has(node));
+  if (first.length === 0) return { instances: ranked, decision };
+  const last = ranked.filter(({ node }) => starved.has(node));
   return { instances: [...first, ...last.map((one) => ({ ...one, isStarved: true as const }))], decision };
 }
 

@@ -6,11 +6,12 @@ import { clusterHealthOf } from "../../../src/beacon/diagnosis/verdict.js";
 import type { LinkFault } from "../../../src/beacon/records/record.js";
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { statusLineOf } from "../../../src/cli/faults/status-line.js";
-import { decide, type DecideInput } from "../../../src/policy/decide.js";
+import { decide, type DecideInput, NONE_WARNED } from "../../../src/policy/decide.js";
 import { route } from "../../../src/policy/route.js";
 import { nodesWithWarnings } from "../../../src/policy/node-warnings.js";
 import { evaluator } from "../../harness/candidates.js";
 import { linkReportAbout, linkedView } from "../../harness/links.js";
+import { STARVED } from "../../harness/node-views.js";
 import { NOW_MS } from "../../harness/records.js";
 
 const NODE_NUMBERS = [1, 2, 3, 4, 5];
@@ -103,9 +104,43 @@ describe("decide and route with a faulty node", () => {
     },
   );
 
+  describe("beside a node that is short of CPU", () => {
+    function inputWith(...starved: string[]) {
+      const nodes = cluster(3).map((view) => {
+        const { state } = view;
+        if (state === undefined || !starved.includes(view.name)) return view;
+        return { ...view, state: { ...state, record: { ...state.record, ...STARVED } } };
+      });
+      return { nodes, policies: { spawn: evaluator() }, nowMs: NOW_MS };
+    }
+
+    test.each([
+      { hosts: ["node-1", "node-2", "node-3"], chosen: ["node-1"], routed: ["node-1", "node-2"] },
+      { hosts: ["node-2", "node-3"], chosen: ["node-2"], routed: ["node-2"] },
+      { hosts: ["node-3"], chosen: ["node-3"], routed: ["node-3"] },
+    ])("sound comes before starved, and starved before faulty, among $hosts", async ({ hosts, chosen, routed }) => {
+      const input = inputWith("node-2");
+      const decision = await decide({ ...input, among: new Set(hosts) });
+      expect(decision.usable().map(({ node }) => node)).toEqual(chosen);
+      const instances = hosts.map((node) => ({ node, id: "web", address: "192.0.2.1", port: 80 }));
+      expect((await route(instances, input)).instances.map(({ node }) => node)).toEqual(routed);
+    });
+
+    test("decide leaves out only the faulty node if no sound one may be taken", async () => {
+      const mayTake = (node: string) => node === "node-3" || node === "node-5";
+      const decision = await decide({ ...inputWith("node-5"), mayTake });
+      expect(decision.request.leftOut?.map(({ node }) => node)).toEqual(["node-3"]);
+    });
+
+    test("a node that is both counts as faulty", async () => {
+      const decision = await decide({ ...inputWith("node-2", "node-3"), among: new Set(["node-2", "node-3"]) });
+      expect(decision.usable().map(({ node }) => node)).toEqual(["node-2"]);
+    });
+  });
+
   test("a policy judges the node by its links, not by its self-reported values", async () => {
     const strict = evaluator({ rules: { max_packet_loss: 0.5 } });
-    const { decision } = await first(cluster(3), { policies: { spawn: strict }, warned: new Map() });
+    const { decision } = await first(cluster(3), { policies: { spawn: strict }, warned: NONE_WARNED });
     const facts = new Map(decision.table.candidates.map((candidate) => [candidate.node, candidate]));
     expect(facts.get("node-3")).toMatchObject({ lossPpm: 250_000, latencyUs: 10_000 });
     expect(facts.get("node-1")?.lossPpm).toBe(0);

@@ -1,7 +1,7 @@
 /** Tests that the instances of a service are ordered by a policy. */
 import type { NodeView } from "../../../src/beacon/trust/node-view.js";
 import { routeDocument, routeLine } from "../../../src/cli/placement/decisions/ranking.js";
-import type { DecideInput } from "../../../src/policy/decide.js";
+import { type DecideInput, NONE_WARNED } from "../../../src/policy/decide.js";
 import { type Instance, type Route, route } from "../../../src/policy/route.js";
 import { evaluator } from "../../harness/candidates.js";
 import { linkedView } from "../../harness/links.js";
@@ -92,7 +92,7 @@ describe("route with a link rule", () => {
   );
 
   test("still leaves out a bad node without the target, and names it", async () => {
-    const found = await routed({ warned: new Map([["node-2", "loses packets"]]) });
+    const found = await routed({ warned: { ...NONE_WARNED, faulty: new Map([["node-2", "loses packets"]]) } });
     expect(nodesOf(found)).toEqual(["node-1"]);
     expect(routeDocument("web", found).leftOut).toEqual([{ node: "node-2", reason: "loses packets" }]);
   });

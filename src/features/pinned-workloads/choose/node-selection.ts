@@ -11,11 +11,11 @@ import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { NAME_RULE } from "../../../beacon/records/record.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { NodeAvailability } from "../../../policy/evaluate/candidates.js";
-import type { Decision, LeftOutNode, MoveReason } from "../../../policy/decide.js";
+import type { Decision, LeftOutNode, MoveReason, WarnedNodes } from "../../../policy/decide.js";
 import type { SealedDecision } from "../../../policy/decision/decision-document.js";
 import type { Evaluator, LimitMode } from "../../../policy/evaluate/evaluator.js";
 import { linesByReason, NoMatchError, requireMatch } from "../../../policy/explain/no-match.js";
-import { nodesWithWarnings } from "../../../policy/node-warnings.js";
+import { warningsByCause } from "../../../policy/node-warnings.js";
 import { valueText } from "../../../policy/wording.js";
 import { WasmPolicyError } from "../../../policy/wasm/wasm-host.js";
 import type { Clock } from "../../../runtime/clock.js";
@@ -99,7 +99,7 @@ export interface NodeSelectionDeps {
 
 export class NodeSelection {
   #nomadLoadsCache: { atMs: number; read: Promise<NomadResourceUsage> } | undefined;
-  #faultyNodesCache: { atMs: number; hosts: ReadonlyMap<string, string> } | undefined;
+  #warnedNodesCache: { atMs: number; hosts: WarnedNodes } | undefined;
   /** Spawns and moves have separate mutexes, so that a failover does not wait behind spawns. */
   readonly #mutexes = { spawn: pLimit(1), move: pLimit(1) };
 
@@ -164,7 +164,7 @@ export class NodeSelection {
           nodes: views,
           among,
           mayTake,
-          warned: this.#faultyNodes(views),
+          warned: this.#warnedNodes(views),
           spawn: request.policy,
           loads,
           request: { job, limits, move, leftOut: leftOut.filter(({ node }) => NAME_RULE.test(node)), traffic },
@@ -208,18 +208,15 @@ export class NodeSelection {
     return this.#nomadLoadsCache.read;
   }
 
-  /**
-   * Returns the nodes with a recent network fault. The result is cached, because the diagnosis is slow in a large
-   * cluster.
-   */
-  #faultyNodes(nodes: readonly NodeView[]): ReadonlyMap<string, string> {
+  /** The result is cached, because the diagnosis is slow in a large cluster. */
+  #warnedNodes(nodes: readonly NodeView[]): WarnedNodes {
     const { clock } = this.deps;
-    if (this.#faultyNodesCache === undefined || clock.monoMs() - this.#faultyNodesCache.atMs >= CACHE_TTL_MS)
-      this.#faultyNodesCache = {
+    if (this.#warnedNodesCache === undefined || clock.monoMs() - this.#warnedNodesCache.atMs >= CACHE_TTL_MS)
+      this.#warnedNodesCache = {
         atMs: clock.monoMs(),
-        hosts: nodesWithWarnings(nodes, clock.nowMs(), this.deps.cache),
+        hosts: warningsByCause(nodes, clock.nowMs(), this.deps.cache),
       };
-    return this.#faultyNodesCache.hosts;
+    return this.#warnedNodesCache.hosts;
   }
 
   /** Returns each node's load and availability as a spawn would see them now. Rejects with NomadError. */

@@ -6,7 +6,7 @@
 import type { Logger } from "pino";
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
-import { decide, type Policies } from "../../../policy/decide.js";
+import { decide, type Policies, NONE_WARNED } from "../../../policy/decide.js";
 import { openPolicy } from "../../../policy/open-policy.js";
 import { policyHash } from "../../../policy/stored-policy.js";
 import { nodesWithWarnings } from "../../../policy/node-warnings.js";
@@ -67,7 +67,7 @@ export class PolicyWatch {
       try {
         const located = await readTargets(this.deps.targets, selectorsOf(policies), { nodes: views, signal });
         const services = servicesOf(located);
-        const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: new Map() });
+        const decision = await decide({ nodes: views, policies, nowMs: clock.nowMs(), services, warned: NONE_WARNED });
         violations.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS });
         targets.update(decision, { monoMs, maxGapMs: MAX_CHECK_GAP_MS, warned });
       } catch (error) {

@@ -5,7 +5,7 @@
 import type { ClusterCache } from "../../../beacon/quality/cluster-cache.js";
 import { type LinkView, measuredLinks } from "../../../beacon/quality/links.js";
 import { PPM } from "../../../base/fields.js";
-import { type AppliedPolicy, decide, type DecideInput, type Decision } from "../../../policy/decide.js";
+import { type AppliedPolicy, decide, type DecideInput, type Decision, NONE_WARNED } from "../../../policy/decide.js";
 import {
   type Candidate,
   type CandidateLink,
@@ -123,7 +123,7 @@ export async function decideForRanks(
   };
   const decision = await decide({
     ...input,
-    warned: new Map(),
+    warned: NONE_WARNED,
     candidatesFor: (needed) => {
       const ends = needed.targets.map((target) => targetEnds(target, context));
       return buildCandidates(nodes, needed, context).map((candidate) => ({
