@@ -54,8 +54,10 @@ export class PlayedJob {
     );
   }
 
+  /** The one update that repairs a first release counts too. */
   get haveAllUpdatesSucceeded(): boolean {
-    return !this.#wasInterrupted && !this.#isUnplaced && [this.#wanted, ...this.#releases.slice(1)].every(isGood);
+    const releases = this.#releases.length === 2 ? [this.#wanted, ...this.#releases.slice(1)] : this.#releases;
+    return !this.#wasInterrupted && !this.#isUnplaced && releases.every(isGood);
   }
 
   /**
@@ -64,7 +66,8 @@ export class PlayedJob {
    */
   get isOutcomeOpen(): boolean {
     const { type, maxParallel, hasUpdateInJob, hasOldClient } = this.history.shape;
-    if (maxParallel > 0 && !hasOldClient) return false;
+    // Nomad makes no deployment for a system job after one that has failed.
+    if (maxParallel > 0 && !hasOldClient && isGood(this.#releases[0])) return false;
     const isRolling = type === "system" && (maxParallel > 0 || !hasUpdateInJob);
     const versions = new Set(this.allocations.filter(isRunning).map(({ JobVersion }) => JobVersion));
     const isJudged = ({ NodeID }: Allocation) => !this.#clientOf(NodeID).isOld;

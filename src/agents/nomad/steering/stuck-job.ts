@@ -158,13 +158,17 @@ function systemState(
   const outdatedGroups = new Set(outdated.map(({ group }) => group));
   const eachGroupHas = (test: (one: JobUpdate["allocations"][number]) => boolean) =>
     [...outdatedGroups].every((group) => current.some((one) => one.group === group && one.isLive && test(one)));
-  // A revert takes over the allocations that the bad version has not reached, so they are older than that version's.
-  const oldestMs = outdated.reduce((most, { ageMs }) => Math.max(most, ageMs), 0);
-  const isBetter = !canRevert && eachGroupHas((one) => one.wasHealthy ?? one.ageMs >= oldestMs);
-  if (deployment === undefined && isBetter) return "harmless";
+  if (!eachGroupHas(() => true)) return "stalled";
+  // Nomad makes no deployment after one that has failed, so the job's repair or revert halts.
+  if (deployment === undefined && !canRevert) {
+    // A revert takes over the allocations that the bad version has not reached, so they are older than that version's.
+    const oldestMs = outdated.reduce((most, { ageMs }) => Math.max(most, ageMs), 0);
+    if (eachGroupHas(({ ageMs }) => ageMs >= oldestMs)) return "harmless";
+    return eachGroupHas((one) => one.wasHealthy ?? oldClients.has(one.clientId)) ? "halted" : "starting";
+  }
   const getsNoDeployment = !update.wantsDeployments || oldClients.size > 0;
   const isUnderWay = deployment === "running" || (deployment === undefined && getsNoDeployment);
-  if (!isUnderWay || !eachGroupHas(() => true)) return "stalled";
+  if (!isUnderWay) return "stalled";
   if (deployment === undefined)
     return update.replacesAllAtOnce && eachGroupHas(({ wasHealthy }) => wasHealthy === true) ? "harmless" : "halted";
   // A running deployment counts an allocation against `max_parallel` until its health is known.

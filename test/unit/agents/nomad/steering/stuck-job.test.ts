@@ -117,14 +117,14 @@ describe("judgeUpdate", () => {
     test.each([
       ["crashes", "failed", [allocation(5, FAILED)], "repair"],
       ["crashes, and Nomad has collected it", undefined, [], "repair"],
-      ["crashes, and is placed again without a deployment", undefined, [allocation(5, LASTING)], "repair"],
+      ["crashes, and is placed again without a deployment", undefined, [allocation(5, LASTING)], "waits"],
       ["works on only one client", "running", [allocation(5, HEALTHY), allocation(5, FAILED)], "repair"],
       ["runs only in another group", undefined, [allocation(5, { ...HEALTHY, group: "cache" })], "repair"],
       ["misses its deadline too", "failed", [allocation(5, UNHEALTHY)], "repair"],
       ["was rejected", "failed", [allocation(5, HEALTHY)], "repair"],
       ["is starting", "running", [allocation(5)], "waits"],
       ["is healthy", "running", [allocation(5, HEALTHY)], undefined],
-      ["is healthy, and has no deployment", undefined, [allocation(5, HEALTHY)], undefined],
+      ["is healthy, and has no deployment", undefined, [allocation(5, HEALTHY)], "evaluate"],
       ["crashes after one that was healthy", "failed", [allocation(4, HEALTHY), allocation(5, FAILED)], 4],
       ["crashes, beside a client that has joined since", "failed", [allocation(0), allocation(5, FAILED)], "repair"],
     ] as const)("judges an update that %s", (_, deployment, others, expected) => {
@@ -137,7 +137,10 @@ describe("judgeUpdate", () => {
     });
 
     test("lets a revert finish beside an old client, but no untried version", () => {
-      const withCurrent = (ageMs: number) => [allocation(4, { ...UNHEALTHY, ...LASTING }), allocation(5, { ageMs })];
+      const withCurrent = (ageMs: number) => [
+        allocation(4, { ...UNHEALTHY, ...LASTING }),
+        allocation(5, { ageMs, clientId: "legacy" }),
+      ];
       expect(revertOf({ ...SYSTEM, allocations: withCurrent(1e10) }, ["legacy"])).toBeUndefined();
       expect(revertOf({ ...SYSTEM, allocations: withCurrent(70_000) }, ["legacy"])).toBe("evaluate");
     });
