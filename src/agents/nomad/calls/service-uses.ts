@@ -52,12 +52,21 @@ const levelFields = {
   services: json.at("Services", json.arrayOrEmpty(json.object(serviceFields))),
   delayNs: json.at("ShutdownDelay", json.withDefault(json.number, 0)),
 };
+/** These signals end most programs, and Nomad then restarts the task. Only the job's owner knows what others do. */
+const ENDING_SIGNAL = /^SIG(INT|TERM|QUIT|KILL)$/i;
+const change = json.object({
+  mode: json.at("ChangeMode", json.stringOrEmpty),
+  signal: json.at("ChangeSignal", json.stringOrEmpty),
+});
 const template = json.object({
   text: json.at("EmbeddedTmpl", json.stringOrEmpty),
   isFile: json.at("SourcePath", json.field(Boolean)),
   left: json.at("LeftDelim", json.textOrAbsent),
   right: json.at("RightDelim", json.textOrAbsent),
-  restarts: json.at("ChangeMode", json.equals("restart")),
+  restarts: json.at(
+    "",
+    json.mapped(change, ({ mode, signal }) => mode === "restart" || (mode === "signal" && ENDING_SIGNAL.test(signal))),
+  ),
   isRenderedOnce: json.at("Once", flag),
 });
 const taskFields = {

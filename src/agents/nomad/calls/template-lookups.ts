@@ -47,7 +47,7 @@ const FUNCTIONS = new Map<string, (args: string[], env: Environment) => Value>(
     mustEnv: ([name = ""], env) => [env(name) ?? ANY],
     envOrDefault: ([name = ""], env) => [env(name) ?? ANY],
     print: (args) => [args.join("")],
-    printf: ([format = "", ...args]) => [format.replace(PRINTF_VERB, () => args.shift() ?? ANY)],
+    printf: ([format = "", ...args]) => [formatted(format, args)],
     or: (args) => args,
     split: ([separator = "", text = ""]) => text.split(separator),
     sprig_list: (args) => args,
@@ -56,6 +56,15 @@ const FUNCTIONS = new Map<string, (args: string[], env: Environment) => Value>(
     trimSpace: ([text = ""]) => [text.trim()],
   } satisfies Record<string, (args: string[], env: Environment) => Value>),
 );
+
+/** Only `%s` and `%v` leave a text as it is. After a verb such as `%[1]s`, it is unclear which argument goes where. */
+function formatted(format: string, args: string[]): string {
+  if (format.replace(PRINTF_VERB, "").includes("%")) return ANY;
+  return format.replace(PRINTF_VERB, (verb) => {
+    const text = args.shift() ?? ANY;
+    return verb === "%s" || verb === "%v" ? text : ANY;
+  });
+}
 
 export function lookupsIn({ text, left = "{{", right = "}}" }: TemplateText, env: Environment): Lookup[] {
   if (!/service|connect/i.test(text)) return [];

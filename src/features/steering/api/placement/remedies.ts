@@ -10,7 +10,9 @@ const DETAILS = "`hypercore cluster explain JOB` has the details.";
 const MAKE_ROOM = "Add a client, or free CPU and memory on those that the allocation should move to.";
 const REPAIR_OTHERS = "Repair the group's unhealthy allocations. `nomad job status JOB` lists them.";
 const KEEPS_DATA = "The group's volume ties it to its client. Move the allocation yourself, with its data.";
-const SIGNAL = 'Give that template `change_mode = "signal"` and a `change_signal`.';
+const SIGNAL =
+  'Use `change_mode = "signal"` only if the program rereads that file on the signal, as nginx does on SIGHUP.';
+const SIGNAL_OR_RESTART = `${SIGNAL} Otherwise add \`ibrl_may_restart = "true"\` to the \`meta\` of the template's job.`;
 const FIX_BLOCKS = "Replace the job's blocks for the policy with the output of `hypercore policy render POLICY`.";
 const NOMAD_CHOSE = "Nomad kept choosing other clients. Check the job's constraints, affinities and spreads.";
 
@@ -37,8 +39,8 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
       'Raise the count above `ibrl_min_healthy`. A group of one needs `ibrl_min_healthy = "0"`, and is down during its move.',
     "not-rescheduled": "Allow attempts in the group's `reschedule` block.",
     "restarts-itself": `A template of the group lists its own service. ${SIGNAL}`,
-    "restarts-others": `A template of another job or group lists the service. ${SIGNAL}`,
-    "unknown-lookup": `A template looks up a service whose name its job does not show. ${SIGNAL}`,
+    "restarts-others": `A template of another job or group lists the service. ${SIGNAL_OR_RESTART}`,
+    "unknown-lookup": `A template looks up a service whose name its job does not show. ${SIGNAL_OR_RESTART}`,
     "no-check": "Add a check to the service that takes the requests.",
     "no-shutdown-delay": 'Add `shutdown_delay = "20s"` to the group, or to the task that declares the service.',
     "must-not-overlap":
