@@ -100,8 +100,14 @@ function reasonToSkip(
 export const LOSS_TEXT = "A move loses an allocation's memory, files and running work, as a drain does.";
 
 const DOUBT_TEXTS: Readonly<Record<Doubt, string>> = {
+  "stateful-server":
+    "it runs Vault, a Consul server or Alertmanager. A replacement would be sealed, or lack the Raft log or the silences.",
   "data-store": "it runs the image or the command of a database, a queue or a cache. A replacement would start empty.",
-  "data-directory": "it uses the allocation's directory or a database file, which would be empty in a replacement.",
+  "data-directory":
+    "it uses the allocation's directory, a data directory in local/ or a database file, which would be empty in a replacement.",
+  "writable-mount":
+    "it can write to a mount with a relative source, and a replacement would lack those files. " +
+    "If the task only reads there, add :ro to the volume, or readonly = true to the mount.",
   "alloc-index": "it uses NOMAD_ALLOC_INDEX, so each allocation may have its own role or data.",
   "large-disk": "it asks for more than the default ephemeral disk, and so probably keeps files.",
   "long-kill-timeout": "its kill_timeout is above a minute, so it probably does long work.",
@@ -109,7 +115,11 @@ const DOUBT_TEXTS: Readonly<Record<Doubt, string>> = {
   "no-check": "it has no health check. Add an HTTP or gRPC check. Only a group without a service can move without any.",
   "no-web-check": "it has no HTTP or gRPC check, and so may not be a web service. If it is one, add such a check.",
   "unpinned-image":
-    "an image has the tag latest or no tag, so a replacement could run a newer version. Give the image a fixed tag.",
+    "an image has no tag, or one without a digit such as latest or stable, so a replacement could run a newer version. " +
+    "Give the image a version's tag or a digest.",
+  "unpinned-artifact":
+    "nothing pins an artifact, so a replacement could download a newer version. " +
+    "Give the artifact a checksum, a version in its path, or the ref of a release or a commit.",
 };
 
 const NEVER_SELECTED_TEXTS: ReadonlyMap<string, string> = new Map([

@@ -5,13 +5,18 @@
 import { posix } from "node:path";
 import { flag } from "../../../base/fields.js";
 import * as json from "../../../base/json/json-fields.js";
+import { stringMap } from "../decode.js";
+import { isPinnedArtifact, namesVersion } from "./pinned-versions.js";
 import { staticPortsOf } from "./placement-rules.js";
+import { hasDataDirectory, hasDataMount } from "./task-files.js";
 
 /** A reason to doubt that a group tolerates a move. The signs of data come first, because a group gets only its first. */
 export type Doubt = (typeof DOUBTS)[number];
 const DOUBTS = [
+  "stateful-server",
   "data-store",
   "data-directory",
+  "writable-mount",
   "alloc-index",
   "large-disk",
   "long-kill-timeout",
@@ -19,6 +24,7 @@ const DOUBTS = [
   "no-check",
   "no-web-check",
   "unpinned-image",
+  "unpinned-artifact",
 ] as const;
 
 const DEFAULT_DISK_MB = 300;
@@ -41,16 +47,30 @@ const STORES = new Set(
 const TOOLS = new Set(["admin", "benchmark", "cli", "client", "commander", "exporter", "express", "proxy", "ui"]);
 /** Matches the first word of each command in a shell script, also after `exec` or `sh -c`. */
 const PROGRAM = /(?:^|[\n;&|]|\bexec |\s-[a-z]{0,4}c )[ \t"']*(?:\w+=[^\s;&|]* )*(?!exec )([^\s;&|"']+)/g;
+const VAULT_SERVER = /(?:^|\bvault |entrypoint\.sh )server(?!\S)/;
+/** Matches the flags of a server, and its setting in HCL or JSON. */
+const CONSUL_SERVER = /(?<!\S)--?(?:server|dev|bootstrap-expect)(?![\w-]|=false)|\bserver"?\s*[:=]\s*true/;
 
 const checkTypes = json.at(
   "Services",
   json.arrayOrEmpty(json.property("Checks", json.arrayOrEmpty(json.property("Type", json.stringOrEmpty)))),
 );
+const template = json.object({
+  text: json.at("EmbeddedTmpl", json.stringOrEmpty),
+  destination: json.at("DestPath", json.stringOrEmpty),
+});
+const artifact = json.object({
+  source: json.at("GetterSource", json.stringOrEmpty),
+  options: json.at("GetterOptions", stringMap),
+  destination: json.at("RelativeDest", json.withDefault(json.string, "local/")),
+});
 const task = json.object({
   checkTypes,
   kind: json.at("Kind", json.stringOrEmpty),
   config: json.at("Config", json.withDefault(json.anyObject, {})),
-  templates: json.at("Templates", json.arrayOrEmpty(json.property("EmbeddedTmpl", json.stringOrEmpty))),
+  env: json.at("Env", stringMap),
+  templates: json.at("Templates", json.arrayOrEmpty(template)),
+  artifacts: json.at("Artifacts", json.arrayOrEmpty(artifact)),
   hook: json.at("Lifecycle.Hook", json.stringOrEmpty),
   isSidecar: json.at("Lifecycle.Sidecar", flag),
   killTimeoutNs: json.at("KillTimeout", json.withDefault(json.number, 0)),
@@ -70,37 +90,59 @@ export function doubtAbout(document: json.JsonObject, job: json.JsonObject): Dou
   const tasks = group.tasks.filter(({ kind }) => !/^connect-(?!native)/.test(kind));
   const types = [group, ...tasks].flatMap((level) => level.checkTypes.flat());
   const text = JSON.stringify([document, job["Meta"]]);
+  // A task that only prepares or cleans up often uses a database's image for its client.
+  const lasting = tasks.filter(({ hook, isSidecar }) => isSidecar || (hook !== "prestart" && hook !== "poststop"));
   const holds: Record<Doubt, boolean> = {
-    "data-store": tasks.some(runsStore),
-    "data-directory": ALLOCATION_DIRECTORY.test(text) || DATABASE_FILE.test(text),
+    "stateful-server": lasting.some(runsStatefulServer),
+    "data-store": lasting.some(runsStore),
+    "data-directory": ALLOCATION_DIRECTORY.test(text) || DATABASE_FILE.test(text) || lasting.some(hasDataDirectory),
+    "writable-mount": lasting.some(hasDataMount),
     "alloc-index": text.includes("NOMAD_ALLOC_INDEX"),
     "large-disk": group.diskMb > DEFAULT_DISK_MB,
     "long-kill-timeout": tasks.some(({ killTimeoutNs }) => killTimeoutNs > MAX_KILL_TIMEOUT_NS),
     "static-port": staticPortsOf(document).length > 0,
     "no-check": types.length === 0,
     "no-web-check": !types.some((type) => /^(http|grpc)$/i.test(type)),
-    "unpinned-image": tasks.some((one) => imageOf(one)?.tag === "latest"),
+    "unpinned-image": tasks.map(imageOf).some((image) => image?.tag !== undefined && !namesVersion(image.tag)),
+    "unpinned-artifact": !tasks.every(({ artifacts }) => artifacts.every(isPinnedArtifact)),
   };
   return DOUBTS.find((doubt) => holds[doubt]);
 }
 
-/** A task that only prepares or cleans up often uses a database's image for its client. */
 function runsStore(one: Task): boolean {
-  const { config, templates, hook, isSidecar } = one;
-  if (!isSidecar && (hook === "prestart" || hook === "poststop")) return false;
+  return [imageOf(one)?.repository ?? "", ...programsOf(one)].some(namesStore);
+}
+
+/** The image and the program of Vault or Consul also run as an agent or a client beside a service, and keep nothing then. */
+function runsStatefulServer(one: Task): boolean {
+  const image = posix.basename(imageOf(one)?.repository ?? "").replace(/-enterprise$/, "");
+  const runs = (name: string) => image === name || programsOf(one).includes(name);
+  const script = scriptsOf(one).join("\n");
+  // Without a command, both images start a server.
+  const isDefault = script.trim() === "";
+  if (runs("vault") && (isDefault || VAULT_SERVER.test(script))) return true;
+  const settings = [script, ...one.env.values(), ...one.templates.map(({ text }) => text)];
+  if (runs("consul") && (isDefault || settings.some((text) => CONSUL_SERVER.test(text)))) return true;
+  return runs("alertmanager");
+}
+
+/** Returns the task's command line, and the templates that are scripts. */
+function scriptsOf({ config, templates }: Task): string[] {
   const commandLine = (keys: readonly string[]) =>
     keys
       .flatMap((key) => config[key])
       .filter((word) => typeof word === "string")
       .join(" ");
-  const scripts = [
+  return [
     commandLine(["entrypoint", "command", "args"]),
     commandLine(["command"]),
-    ...templates.filter((text) => text.trimStart().startsWith("#!")),
+    ...templates.map(({ text }) => text).filter((text) => text.trimStart().startsWith("#!")),
   ];
-  const programs = scripts.flatMap((script) => [...script.matchAll(PROGRAM)].map(([, path = ""]) => path));
-  const names = programs.filter((path) => !path.includes("=")).map((path) => posix.basename(path));
-  return [imageOf(one)?.repository ?? "", ...names].some(namesStore);
+}
+
+function programsOf(one: Task): string[] {
+  const paths = scriptsOf(one).flatMap((script) => [...script.matchAll(PROGRAM)].map(([, path = ""]) => path));
+  return paths.filter((path) => !path.includes("=")).map((path) => posix.basename(path));
 }
 
 /** A word can end in a version, as in `postgres16`. */

@@ -18,6 +18,8 @@ export interface RebalancingPreview {
 
 interface NamedGroup extends RankedGroup {
   label: string;
+  /** The job's exact name, as --rebalance takes it. */
+  entry: string;
 }
 
 /** The owner of a selected job cannot see these obstacles in its own file, or would not think of them. */
@@ -52,9 +54,10 @@ export function rebalancingLines(
 }
 
 function groupsOf(jobs: readonly RankedJob[]): NamedGroup[] {
-  return jobs.flatMap(({ namespace, jobId, groups }) =>
-    groups.map((group) => ({ ...group, label: `${namespace}/${jobId}${groups.length > 1 ? `.${group.name}` : ""}` })),
-  );
+  return jobs.flatMap(({ namespace, jobId, groups }) => {
+    const entry = `${namespace}/${jobId}`;
+    return groups.map((group) => ({ ...group, entry, label: groups.length > 1 ? `${entry}.${group.name}` : entry }));
+  });
 }
 
 function moveLine(groups: readonly NamedGroup[]): string {
@@ -71,6 +74,8 @@ function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
   const skipped = groups.flatMap(({ label, rebalancing }) =>
     rebalancing.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
   );
+  // No name selects a policy's target.
+  const example = groups.find(({ rebalancing: { skipped: reason } }) => reason && reason.code !== "policy-target");
   const blocked = groups.flatMap(({ label, rebalancing: { mode, obstacleCode, obstacle } }) =>
     mode && obstacleCode ? { name: label, code: obstacleCode, obstacle } : [],
   );
@@ -82,6 +87,9 @@ function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
     ...byReason(skipped).map(([reason, names]) => `Not selected (${reason}): ${names}.`),
     skipped.length > 0 &&
       "A namespace or a wildcard selects only what looks like a stateless web service. " +
+        (example
+          ? `If a job tolerates a move anyway, add its exact name to --rebalance, such as ${example.entry}. `
+          : "") +
         "After the install, `hypercore cluster explain JOB` has the details.",
     ...byReason(others).map(([reason, names]) => `Cannot move (${reason}): ${names}.`),
     ...byTemplate.map(({ name, obstacle }) => `${name} cannot move. ${obstacle}`),

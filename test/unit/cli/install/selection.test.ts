@@ -153,6 +153,7 @@ describe("planText with --rebalance", () => {
       `5 jobs are selected. No job is changed. ${LOSS_TEXT} ${OFF} ` +
         "These uneven groups would move: shop/web (zone-a 2, zone-b 0). " +
         "Not selected (static port): shop/dns. A namespace or a wildcard selects only what looks like a stateless web service. " +
+        "If a job tolerates a move anyway, add its exact name to --rebalance, such as shop/dns. " +
         "After the install, `hypercore cluster explain JOB` has the details. Cannot move (sticky disk): shop/db. " +
         "shop/cart cannot move. A move would restart the job proxy.",
     );

@@ -40,6 +40,17 @@ describe("doubtAbout", () => {
     ["local/orders.sqlite3", "data-directory"],
     ["sqlite:///orders", "data-directory"],
     ["${NOMAD_TASK_DIR}/state.db", "data-directory"],
+    ["${NOMAD_TASK_DIR}/data", "data-directory"],
+    ["-data-dir=local/data", "data-directory"],
+    ['cd "$NOMAD_TASK_DIR"/uploads/', "data-directory"],
+    ['root = "{{ env "NOMAD_TASK_DIR" }}/app/storage"', "data-directory"],
+    ["/local/pgdata", "data-directory"],
+    ["./local/data/orders.json", "data-directory"],
+    ["--storage.tsdb.path=local/series", "data-directory"],
+    ["--data-dir ${NOMAD_TASK_DIR}", "data-directory"],
+    ["/usr/local/data /opt/app/local/data http://db.local/data", undefined],
+    ["--config ${NOMAD_TASK_DIR}/data.yml --root local/public --db local/db.env", undefined],
+    ["--database local --cache-dir local/cache local/app/db/migrations", undefined],
     ["${NOMAD_ALLOC_DIR}/logs", undefined],
     ['{{ env "NOMAD_ALLOC_DIR" }}/tmp/cache', undefined],
     ["unix:/alloc/run/app.sock", undefined],
@@ -60,11 +71,23 @@ describe("doubtAbout", () => {
     ["oliver006/redis_exporter:v1.5", undefined],
     ["postgrest/postgrest:v12", undefined],
     ["redis.example.com/web:1", undefined],
-    ["shop/web:with-redis", undefined],
+    ["shop/web:2-with-redis", undefined],
     ["nginx", "unpinned-image"],
     ["nginx:latest", "unpinned-image"],
     ["registry:5000/web", "unpinned-image"],
     ["${meta.registry}/web:latest", "unpinned-image"],
+    ["shop/web:main", "unpinned-image"],
+    ["nginx:stable-alpine", "unpinned-image"],
+    ["registry:5000/web2:prod", "unpinned-image"],
+    ["nginx:1.27-alpine", undefined],
+    ["nginx:alpine@sha256:0a1b", undefined],
+    ["shop/web:build-${NOMAD_META_build}", undefined],
+    ["hashicorp/vault:1.19", "stateful-server"],
+    ["hashicorp/consul-enterprise:1.21-ent", "stateful-server"],
+    ["quay.io/prometheus/alertmanager:v0.28.0", "stateful-server"],
+    ["hashicorp/consul-template:0.40", undefined],
+    ["metalmatze/alertmanager-bot:0.4", undefined],
+    ["shop/card-vault:3", undefined],
     ["registry:5000/web:2", undefined],
     ["nginx@sha256:0a1b", undefined],
     ["nginx:latest@sha256:0a1b", undefined],
@@ -80,8 +103,82 @@ describe("doubtAbout", () => {
     [{ command: "bash", args: ["-ec", "cd local && HEAP=1g bin/kafka-server-start.sh k.conf"] }, "data-store"],
     [{ command: "/bin/sh", args: ["-c", "redis-cli ping; DB=postgres exec ./web"] }, undefined],
     [{ command: "web", args: ["--cache", "redis", "--db", "postgres://db/shop?a=1&sessions=redis"] }, undefined],
+    [{ command: "local/vault", args: ["server", "-config=local/vault.hcl"] }, "stateful-server"],
+    [{ image: "hashicorp/vault:1.19", args: ["server"] }, "stateful-server"],
+    [{ image: "hashicorp/vault:1.19", args: ["agent", "-config=local/agent.hcl"] }, undefined],
+    [{ command: "sh", args: ["-c", "vault kv get shop > secrets/env; exec ./web server"] }, undefined],
+    [{ command: "consul", args: ["agent", "-server", "-data-dir=/consul/data"] }, "stateful-server"],
+    [{ image: "hashicorp/consul:1.21", args: ["agent", "-server=false", "-server-port=8300"] }, undefined],
+    [{ command: "consul", args: ["connect", "envoy", "-sidecar-for", "web"] }, undefined],
+    [{ command: "local/alertmanager-0.28.0.linux-amd64/alertmanager" }, "stateful-server"],
+    [{ command: "local/user-store" }, undefined],
     [{ command: 7, args: { a: 1 }, image: ["redis"] }, undefined],
   ])("the configuration %j gives %s", (Config, doubt) => expect(doubtOfTask({ Config })).toBe(doubt));
+
+  test("finds a Consul server by its configuration", () => {
+    const Config = { command: "consul", args: ["agent", "-config-dir=local/"] };
+    const doubts = ["server = true", '{"server": true}', "server = false"].map((text) =>
+      doubtOfTask({ Config, ...templated(text) }),
+    );
+    expect(doubts).toEqual(["stateful-server", "stateful-server", undefined]);
+  });
+
+  test("does not take a template's file for a data directory", () => {
+    const Templates = [{ DestPath: "${NOMAD_TASK_DIR}/data/flags.json" }];
+    expect(doubtOfTask({ Env: { FLAGS: "/local/data/flags.json" }, Templates })).toBeUndefined();
+  });
+
+  test.each([
+    ["data:/var/lib/files", {}, "writable-mount"],
+    ["local/out:/srv/out", { template: "local/output.conf" }, "writable-mount"],
+    ["${NOMAD_TASK_DIR}/out:/srv/out:rw", {}, "writable-mount"],
+    ["local/data:/srv/app", { artifact: "local/" }, "writable-mount"],
+    ["local:/data", { template: "local/app.conf" }, "writable-mount"],
+    ["local/grafana:/var/lib/grafana", { artifact: "local/" }, "writable-mount"],
+    ["local/data:/data:ro", {}, undefined],
+    ["local:/etc/nginx/conf.d", { template: "local/site.conf" }, undefined],
+    ["./new/site.conf:/etc/nginx/conf.d/site.conf", { template: "new/site.conf" }, undefined],
+    ["local/app.yml:/data/app.yml", { template: "${NOMAD_TASK_DIR}/app.yml" }, undefined],
+    ["local/dist:/usr/share/nginx/html", { artifact: "local/" }, undefined],
+    ["secrets/tls:/etc/tls", {}, undefined],
+    ["../alloc/logs:/var/log/app", {}, undefined],
+    ["local/tmp:/tmp", {}, undefined],
+  ] as [string, { template?: string; artifact?: string }, string?][])(
+    "the volume %s beside %j gives %s, also as a mount block",
+    (volume, { template, artifact }, doubt) => {
+      const [source, target, option] = volume.split(":");
+      const files = {
+        Templates: template ? [{ DestPath: template }] : null,
+        Artifacts: artifact ? [{ GetterSource: "https://example.com/site-1.4.tgz", RelativeDest: artifact }] : null,
+      };
+      const configs = [{ volumes: [volume] }, { mount: [{ type: "bind", source, target, readonly: option === "ro" }] }];
+      expect(configs.map((Config) => doubtOfTask({ Config, ...files }))).toEqual([doubt, doubt]);
+    },
+  );
+
+  test.each([
+    ["https://example.com/latest/app.tar.gz", null, false],
+    ["http://10.0.0.5:8081/app_linux_amd64.tar.bz2", null, false],
+    ["https://github.com/shop/k8s/releases/latest/download/app-x86_64", null, false],
+    ["https://git.example.com/api/v4/projects/12/jobs/artifacts/main/download?job=build", null, false],
+    ["s3::https://s3-eu-west-1.amazonaws.com/shop/app-${attr.cpu.arch}.zip", null, false],
+    ["https://s3.amazonaws.com/builds-1/app", null, false],
+    ["git::https://example.com/app.git", null, false],
+    ["git@example.com:shop/app.git", { ref: "main" }, false],
+    ["https://example.com/app.zip", { checksum: "file:https://example.com/SHA256SUMS" }, false],
+    ["https://example.com/latest/app.zip", { checksum: "sha256:0a1b" }, true],
+    ["https://example.com/app.zip?checksum=md5:0a1b", null, true],
+    ["git::https://example.com/app.git?ref=v2", null, true],
+    ["git@example.com:shop/app.git", { ref: "3f9c2ab" }, true],
+    ["https://example.com/stable/app-1.4.2.tgz", null, true],
+    ["https://example.com/app-v2.zip", null, true],
+    ["https://example.com/builds/4711/app.jar", null, true],
+    ["https://example.com/main/3f9c2ab/app.jar", null, true],
+    ["https://example.com/app-${NOMAD_META_version}.jar", null, true],
+  ])("the artifact %s with the options %j is pinned: %s", (GetterSource, GetterOptions, isPinned) => {
+    const doubt = doubtOfTask({ Artifacts: [{ GetterSource, GetterOptions }] });
+    expect(doubt).toBe(isPinned ? undefined : "unpinned-artifact");
+  });
 
   test("reads the commands of a template that is a script, but of no other", () => {
     expect(doubtOfTask(templated("#!/bin/sh\nset -e\n  exec etcd --name a\n"))).toBe("data-store");
