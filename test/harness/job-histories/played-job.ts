@@ -131,9 +131,11 @@ export class PlayedJob {
       await client.tend(one, outcome, this.#aged.has(one.ID));
     };
     await Promise.all(this.allocations.map(tendOne));
-    this.#isUnplaced = this.allocations.every(
-      ({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted,
-    );
+    // A drain can take the only allocation of a halted repair, which then looks like one that has crashed.
+    const placed = isGood(this.#releases[0])
+      ? this.allocations
+      : this.allocations.filter((one) => one.TaskGroup === "web" && isRunning(one));
+    this.#isUnplaced = placed.every(({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted);
   }
 
   /**
