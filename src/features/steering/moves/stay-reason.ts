@@ -18,8 +18,12 @@ import { healthText, type Shortfall, shortfallText, type UnhealthyAllocation } f
 import { CALLER_NOTICE_MS } from "./marks/mark-rules.js";
 
 const MAX_NAMED_JOBS = 5;
+const SIGNAL_ADVICE =
+  'Use change_mode = "signal" only if the program rereads that file on the change_signal, as nginx does on SIGHUP. ' +
+  "SIGINT, SIGTERM, SIGQUIT and SIGKILL count as restarts.";
+/** A task that a signal ends uses up its restart attempts, and one that its template restarts does not. */
 export const TEMPLATE_ADVICE =
-  'Give that template change_mode = "signal" with a change_signal. To accept the restarts instead, ' +
+  `${SIGNAL_ADVICE} Otherwise use change_mode = "restart", and ` +
   `add ${MAY_RESTART_META_KEY} = "true" to the meta of the job or group that has the template.`;
 
 /** The other jobs, and the groups of the moving job, that a template would restart. */
@@ -41,7 +45,7 @@ const REASONS = {
       "Nomad would not reschedule a failed replacement. Allow attempts in the group's reschedule block.",
     "restarts-itself": ({ service }: { service: string }) =>
       `A template of the group lists its own service "${service}", so a move would restart all of its allocations. ` +
-      'Give that template change_mode = "signal" with a change_signal, or "noop".',
+      `${SIGNAL_ADVICE} If the program needs the list only when it starts, use change_mode = "noop".`,
     "restarts-others": (listing: Restarted & { service: string }) =>
       `A move would restart ${restartedText(listing)}, because a template there lists the service "${listing.service}". ${TEMPLATE_ADVICE}`,
     "unknown-lookup": (listing: Restarted) =>
