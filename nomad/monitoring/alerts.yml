@@ -13,7 +13,7 @@ groups:
         expr: max by (node) (hypercore_ibrl_finding{scope="host",kind="no-answer"} unless on (instance) ibrl:cut_off unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       - record: ibrl:host_bad
-        expr: ibrl:host_down or max by (node) (hypercore_ibrl_finding{scope="host",level="bad",kind!="no-answer"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
+        expr: ibrl:host_down or max by (node) (hypercore_ibrl_finding{scope="host",level="bad",kind!~"no-answer|workload-ports"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
 
       # This rule suppresses the link alerts of a host that is bad as a whole, or down and silenced.
       - record: ibrl:link_of_bad_host
@@ -101,7 +101,7 @@ groups:
       # Only a wrong clock makes the kind not-publishing bad.
       # The kind of fault is not a label, so that a host has one alert, which continues if the kind changes.
       - alert: IbrlBadHost
-        expr: (ibrl:host_bad unless ibrl:host_down) or (max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0 unless on () hypercore_ibrl_finding{scope="host"})
+        expr: (ibrl:host_bad unless ibrl:host_down) or (max(hypercore_ibrl_faults{kind="hosts-bad"}) > 0 unless on () hypercore_ibrl_finding{scope="host",kind!="workload-ports"})
         for: 30s
         labels: { severity: warning }
         annotations:
@@ -109,12 +109,12 @@ groups:
             {{ if printf `hypercore_ibrl_finding{scope="host",level="bad",kind="not-publishing",node=%q}` $labels.node | query -}}
             The clock of {{ $labels.node }} is wrong
             {{- else if $labels.node }}The network of {{ $labels.node }} is bad:
-            {{- range printf `max by (kind) (hypercore_ibrl_finding{scope="host",level="bad",node=%q})` $labels.node | query | sortByLabel "kind" }}
+            {{- range printf `max by (kind) (hypercore_ibrl_finding{scope="host",level="bad",kind!="workload-ports",node=%q})` $labels.node | query | sortByLabel "kind" }}
             {{ .Labels.kind }}{{ end }}
             {{- else }}Most links of {{ $value }} nodes are bad: `hypercore cluster top` names them{{ end }}
 
       - alert: IbrlBadNetwork
-        expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
+        expr: max by (scope, kind) (hypercore_ibrl_finding{scope=~"boundary|cluster",level="bad",kind!="workload-ports"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -122,6 +122,15 @@ groups:
             {{ if eq $labels.kind "not-publishing" }}The nodes' clocks differ{{ else -}}
             The network {{ if eq $labels.scope "cluster" }}of the whole cluster{{ else }}between groups of nodes{{ end }}
             is bad ({{ $labels.kind }}){{ end }}: `hypercore cluster top` says more
+
+      # The links of such a node can be good, so this alert suppresses none of theirs.
+      - alert: IbrlUnreachableWorkloads
+        expr: max by (node) (hypercore_ibrl_finding{kind="workload-ports",level="bad"} unless on (kind, scope, level, node) hypercore_ibrl_finding_silenced)
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            Other nodes cannot reach the workloads of {{ or $labels.node "several clients" }}: `hypercore cluster faults` says why
 
       # A sidecar exports no sample for a value that is unknown.
       - alert: IbrlNotMeasured

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { formatMbit, formatMs, formatMsNumber } from "../cli/terminal/format-values.js";
 import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
+import { portsLabel } from "../beacon/diagnosis/reach/words.js";
 import { percentText } from "../base/text/figure-text.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
@@ -62,7 +63,7 @@ export function hostStateText(
 ): [text: string, isBad: boolean] {
   const { finding, condition, lost, silence } = verdict.faults.find(({ node }) => node === name) ?? {};
   if (finding !== undefined) {
-    const { short } = KINDS[finding.kind].words;
+    const short = finding.hint?.type === "ports" ? portsLabel(finding.hint) : KINDS[finding.kind].words.short;
     if (silence !== undefined) return [`${short}, ${silence.mode}`, false];
     if (condition !== undefined && lost?.isDown) return ["down", true];
     return lost !== undefined || finding.level === "bad" ? [short, true] : [`degraded: ${short}`, false];

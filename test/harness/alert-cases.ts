@@ -127,6 +127,30 @@ export const ALERT_CASES: AlertCase[] = [
     ],
   },
   {
+    title: "unreachable workloads fire their own alert if they are bad and not silenced, and hide no bad link",
+    input: [
+      ...running(...HOSTS),
+      ...["a", "d"].map((by) => finding(by, "d", "host", "workload-ports")),
+      finding("a", "", "cluster", "workload-ports"),
+      finding("a", "c", "host", "workload-ports", "degraded"),
+      ...silencedFinding("a", "b", "host", "workload-ports"),
+      link("a", "d", "loss"),
+    ],
+    fires: [
+      [
+        "IbrlUnreachableWorkloads",
+        { ...CRITICAL, node: "d" },
+        "Other nodes cannot reach the workloads of d: `hypercore cluster faults` says why",
+      ],
+      [
+        "IbrlUnreachableWorkloads",
+        CRITICAL,
+        "Other nodes cannot reach the workloads of several clients: `hypercore cluster faults` says why",
+      ],
+      ["IbrlBadLink", sidecarLabels("a", { peer: "d", fault: "loss" }), "a loses packets on its link with d"],
+    ],
+  },
+  {
     title: "a silenced bad host, link and cluster fire none",
     input: [
       ...running(...HOSTS),

@@ -22,6 +22,7 @@ import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evi
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, isLocal, type Place, type PlacedFault, placeFaults } from "./places.js";
+import type { PortsHint } from "./reach/words.js";
 import type { GapHint, QuorumHint } from "./summary/quorum.js";
 
 export interface Finding extends Place {
@@ -62,6 +63,7 @@ export type CauseHint =
   | GroupHint
   | NodeCauseHint
   | ShortageHint
+  | PortsHint
   /** The node runs this service and has no sidecar, so the finding rests on handshakes with its Consul agent. */
   | { type: "target-host"; service: string }
   /** The node probes nobody either, which no firewall explains. */

@@ -17,6 +17,7 @@ export const FINDING_KINDS = [
   "large-packets",
   "consul-port",
   "tcp",
+  "workload-ports",
   "flapping",
   "slow",
   "late-tail",
@@ -209,6 +210,20 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
         ? `Look for a stateful firewall that sees only one direction of the traffic ${where}, as on an asymmetric route.`
         : `Check the firewall rules ${where}: Consul needs TCP on its gossip port (8301 by default).` +
           (worst?.isRejected ? "" : " Also check that `consul members` shows the right addresses."),
+  },
+  // reach/words.ts has the words for each cause. These remain for a stored incident that has lost its details.
+  "workload-ports": {
+    codes: {},
+    test: "scan",
+    explainedBy: [],
+    basicKind: "no-answer",
+    words: words(
+      "has unreachable workloads",
+      "have unreachable workloads",
+      "had unreachable workloads",
+      "ports closed",
+    ),
+    figuresText: () => "its workloads' ports do not answer",
   },
   flapping: {
     codes: { bad: "flapping" },

@@ -11,6 +11,8 @@ import { findClosedGroup } from "./causes/closed-group.js";
 import type { Network } from "./evidence/network.js";
 import { compareFindings, faultsByLink, type Finding, findingsOf, linksDespiteClocks } from "./findings.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue } from "./link-issue.js";
+import { clientsOf, currentStatesOf } from "./reach/calls.js";
+import { ownPortFindings } from "./reach/rule.js";
 import {
   applySilences,
   countsForWork,
@@ -22,7 +24,10 @@ import {
 import { shortageFinding, starvedFinding } from "./summary/node-findings.js";
 
 export interface HostDiagnosis {
-  /** The state is absent while none of the node's links has enough probes. */
+  /**
+   * The state is absent while none of the node's links has enough probes. It ignores the workloads' ports, because
+   * routes and jobs' constraints depend on it.
+   */
   state?: NetworkState;
   /**
    * The findings that name the node, and the cluster-wide ones that affect it. The worst is first. Like `state` and
@@ -59,7 +64,8 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const links = linksDespiteClocks(all, wrongClocksOf(nodes));
   const faults = faultsByLink({ links, nodes, nowMs });
   const ofLinks = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
-  const found = ofLinks.concat(shortageFinding(own) ?? starvedFinding(own) ?? []).sort(compareFindings);
+  const ofPorts = ownPortFindings(own.name, clientsOf(currentStatesOf(read)), faults, nowMs);
+  const found = ofLinks.concat(ofPorts, shortageFinding(own) ?? starvedFinding(own) ?? []).sort(compareFindings);
   const withSilences = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
   const { findings: visible, isSilenced: isAccepted } = withSilences(
@@ -83,17 +89,20 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
       all.every((one) => one.level !== "bad" || isSilenced(one)) ? all.filter(isSilenced) : [],
     ),
   };
-  const ofHost = findings.find(({ scope }) => scope === "host");
+  const ofNetwork = findings.filter(({ kind }) => kind !== "workload-ports");
+  const ofHost = ofNetwork.find(({ scope }) => scope === "host");
   if (ofHost !== undefined) return { state: ofHost.level, ...result };
 
   // From here on only faults that the node signed itself count, so that one lying peer cannot degrade the node.
-  const blamed = new Set(visible.flatMap((finding) => (finding.scope === "host" ? finding.nodes : [])));
+  const blamed = new Set(
+    visible.flatMap((finding) => (finding.scope === "host" && finding.kind !== "workload-ports" ? finding.nodes : [])),
+  );
   const signed = troubles.filter(isSigned);
   const unexplained = signed.filter((issue) => !endsOf(issue).some((node) => node !== own.name && blamed.has(node)));
   const probed = links.filter(({ a, fromA }) => a.name === own.name && fromA !== undefined && fromA.report.sent > 0);
   if (!probed.some(hasEnoughProbesToJudge)) return result;
   const isAffected =
-    unexplained.length * 2 > probed.length || (unexplained.length > 0 && findings.some(isBoundaryOrClusterFinding));
+    unexplained.length * 2 > probed.length || (unexplained.length > 0 && ofNetwork.some(isBoundaryOrClusterFinding));
   return { state: isAffected ? "degraded" : "good", ...result };
 }
 

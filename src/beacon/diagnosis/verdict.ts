@@ -14,6 +14,9 @@ import { diagnoseCluster, type Diagnosis, type DiagnosisInputs, suspectsOf } fro
 import { compareFindings, type Finding, hasJustStarted } from "./findings.js";
 import { historyOf, type History } from "./history/past.js";
 import type { FaultLevel } from "./kinds.js";
+import { countReachedClients, type ReachedClients } from "./reach/access.js";
+import { clientsOf, currentStatesOf } from "./reach/calls.js";
+import { workloadPortFindings } from "./reach/rule.js";
 import { agentFindings, agentHintsOf, withAgentHint, withAgentHints } from "./summary/agent-findings.js";
 import { type DownWorkloadReport, downWorkloadsOf } from "./summary/down-workloads.js";
 import { type EndedFault, isBadFault, joinFaults, type PresentFault } from "./summary/faults.js";
@@ -73,6 +76,8 @@ export interface ClusterHealth
   lostZones?: readonly LostZone[];
   /** A summary of which tests (loss, packet size, paths, TCP) the measured links had. Absent if no link is measured. */
   tested?: LinkTestSummary;
+  /** Absent if no client offers a port. */
+  reachedClients?: ReachedClients;
   /**
    * `measured` counts the links with a result. `waiting` counts those that are undecided, need more probes or are still
    * expected.
@@ -175,14 +180,21 @@ function summaryOf(
   const outages = silent.filter((one) => one.source === "this-host" || outageHidesNodeStates(one, silent));
   const isConsulSilent = outages.some(({ source }) => source !== "this-host");
   const lost = unresponsiveHostsOf(whole, outageStartsMs);
-  // A fault of a Consul agent, or of a target's host, must not change where work runs.
+  // A fault of a Consul agent, of a target's host or of the workloads' ports must not change where work runs.
   const reporters = heeds === countsForWork ? [] : nodes;
   const hints = agentHintsOf(reporters);
   const findingsWithin = (ms: number) => diagnoseCluster({ ...inputs, badAfterMs: nowMs - ms }).findings;
   const watched = judgeWatchedHosts(reporters, whole.findings, findingsWithin);
   const ofNodes = nodeFindingsOf(whole, inputs, isConsulSilent);
   const ofAgents = agentFindings(hints, [...whole.findings, ...ofNodes], lost);
-  const allFindings = [...withTraces(whole.findings, whole.present), ...ofNodes, ...ofAgents, ...watched.findings];
+  const clients = clientsOf(currentStatesOf(reporters.filter(({ name }) => whole.present.has(name))));
+  const allFindings = [
+    ...withTraces(whole.findings, whole.present),
+    ...ofNodes,
+    ...ofAgents,
+    ...watched.findings,
+    ...workloadPortFindings(clients, whole.faults, nowMs),
+  ];
   const suspects = [...whole.suspects, ...suspectsOf(watched.findings, whole.present)];
 
   const silenceOf = silenceLookup(nodes, nowMs, heeds);
@@ -210,6 +222,7 @@ function summaryOf(
       watchedHosts: watched.hosts.length > 0 ? watched.hosts : undefined,
       areLinksDenied: areLinksDenied || undefined,
       tested: summarizeLinkTests(unsilencedLinksOf(rest)),
+      reachedClients: clients.length > 0 ? countReachedClients(clients) : undefined,
     }),
     ...remarksOf(rest, inputs),
     ...watchdogReportsOf(nodes, nowMs),
@@ -230,13 +243,17 @@ function stateOf(facts: HealthFacts, presentNodes: number, nowMs: number): Clust
   return firstApplicableState({
     "consul-silent": silent.length > 0 || findings.some(({ hint }) => hint?.type === "all-overdue"),
     "hosts-down": missed.length > 0,
-    "hosts-bad": suspects.length > 0 || findings.some(isAboutClock),
+    "hosts-bad": suspects.length > 0 || findings.some(isAboutClock) || findings.some(hasUnreachableWorkloads),
     "links-bad": bad.length > 0,
     "hosts-refused": refused.length > 0,
     "nothing-measured": presentNodes < 2 || facts.areLinksDenied === true,
     measuring: waiting > 0,
     over: last !== undefined && last.isCutShort !== true && last.untilMs > nowMs - SHOW_ENDED_FAULT_FOR_MS,
   });
+}
+
+function hasUnreachableWorkloads({ kind, level }: Finding): boolean {
+  return kind === "workload-ports" && level === "bad";
 }
 
 function levelOf(state: ClusterHealth["state"], facts: HealthFacts): ClusterHealth["level"] {

@@ -11,6 +11,7 @@ import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import { isLocal, type Place } from "./places.js";
+import { portsWords } from "./reach/words.js";
 import { bridgeAdvice, lastHopText } from "./summary/hops.js";
 import { failureToleranceText, gapWords } from "./summary/quorum.js";
 import { unreachedServerAdvice } from "./summary/servers.js";
@@ -56,6 +57,10 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "starved") return starvedWords(locationText(finding), hint.p95Us);
   if (hint?.type === "shortage") return shortageWords(locationText(finding), hint.cause);
   if (hint?.type === "target-host") return targetHostWords(finding, hint.service);
+  if (hint?.type === "ports")
+    return scope === "cluster"
+      ? portsWords(hint, `${hint.count} clients`, "these clients")
+      : portsWords(hint, locationText(finding));
   if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;
 }

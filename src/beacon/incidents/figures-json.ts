@@ -20,6 +20,11 @@ export function faultMeasurementsJson(worst?: Omit<LinkIssue, "from" | "to" | "s
   };
 }
 
+/** Returns the field `ports`, which only a finding about the workloads' ports has. */
+export function faultPortsJson({ hint }: Finding) {
+  return hint?.type === "ports" ? { ports: { cause: hint.cause, address: hint.address, port: hint.port ?? null } } : {};
+}
+
 /** Rounds to parts per million, the precision of signed ratios. Without rounding, 0.07 * 100 is 7.000000000000001. */
 export function ratioToPercent(ratio: number | undefined): number | null {
   return ratio === undefined ? null : Math.round(ratio * 1e6) / 1e4;

@@ -4,6 +4,7 @@
  */
 import * as json from "../../base/json/json-fields.js";
 import { type RecordOf, stringEnum, trueOrAbsent } from "../../base/fields.js";
+import type { CauseHint } from "../diagnosis/findings.js";
 import { FAULT_SCOPES, type Scope } from "../diagnosis/places.js";
 import { QUIET_TIME_MS } from "./waits.js";
 
@@ -29,6 +30,8 @@ const outboxFields = {
   isAboutLink: trueOrAbsent,
   /** The incident has returned after a `resolved`. */
   hasReturned: trueOrAbsent,
+  /** The last `firing` was about a fault that was only degraded. */
+  wasDegraded: trueOrAbsent,
   /** The incident has been silenced since the last `firing`. */
   wasSilenced: trueOrAbsent,
   /** The end of a silence last caused a `firing` at this time, in Unix milliseconds. */
@@ -40,7 +43,7 @@ interface IncidentState {
   told?: Outbox | undefined;
   /** The present level. The finding has the worst one. */
   level: string;
-  finding: { level: string; scope: Scope };
+  finding: { level: string; scope: Scope; hint?: CauseHint };
   silence?: { mode: string };
   partOf?: string;
   sinceMs: number;
@@ -87,11 +90,18 @@ function phaseOf({ status, degradedAtMs }: Outbox): MessageStatus | "subsiding" 
 
 /** Returns whether an ongoing incident needs a message of its own. */
 function isAlarming(incident: IncidentState): boolean {
-  return incident.level === "bad" && incident.partOf === undefined && !isMuted(incident);
+  const { level, finding, partOf } = incident;
+  // A port that has never been open is only degraded, but callers miss the workloads behind it all the same.
+  const hidesWorkloads = finding.hint?.type === "ports" && finding.hint.isUsed === true;
+  return (level === "bad" || hidesWorkloads) && partOf === undefined && !isMuted(incident);
 }
 
 function firstFiring({ finding }: IncidentState): Outbox {
-  return withScope({ status: "firing", sent: 0, due: ["firing"] }, finding.scope);
+  return withScope({ status: "firing", sent: 0, due: ["firing"], ...toldLevelOf(finding) }, finding.scope);
+}
+
+function toldLevelOf({ level }: IncidentState["finding"]): Pick<Outbox, "wasDegraded"> {
+  return level === "bad" ? {} : { wasDegraded: true };
 }
 
 function withScope(outbox: Outbox, scope: Scope): Outbox {
@@ -100,24 +110,27 @@ function withScope(outbox: Outbox, scope: Scope): Outbox {
 }
 
 function firingAgain(outbox: Outbox, { finding }: IncidentState): Outbox {
-  const { wasSilenced: _, ...unsilenced } = outbox;
-  return append(withScope({ ...unsilenced, hasReturned: true }, finding.scope), "firing");
+  const { wasSilenced: _, wasDegraded: __, ...rest } = outbox;
+  return append(withScope({ ...rest, hasReturned: true, ...toldLevelOf(finding) }, finding.scope), "firing");
 }
 
 function whileFiring(outbox: Outbox, incident: IncidentState, nowMs: number): Outbox {
-  if (incident.level !== "bad") return { ...outbox, degradedAtMs: nowMs };
+  // A closed port is degraded again when its last workload has left, which is no recovery.
+  if (incident.level !== "bad" && incident.finding.hint?.type !== "ports") return { ...outbox, degradedAtMs: nowMs };
   if (isMuted(incident)) return outbox.wasSilenced ? outbox : { ...outbox, wasSilenced: true };
   if (incident.partOf !== undefined) return outbox;
   const { scope } = incident.finding;
+  if (outbox.wasDegraded && incident.finding.level === "bad") return afterWorsening(outbox, incident);
   if (outbox.scope === undefined) return withScope(outbox, outbox.isAboutLink ? "link" : scope);
-  if (outbox.scope !== scope) return afterWidening(outbox, scope);
+  if (outbox.scope !== scope) return afterWorsening(outbox, incident);
   return outbox.wasSilenced ? afterSilence(outbox, nowMs) : outbox;
 }
 
-/** The fault has turned out to be a node's, a boundary's or the cluster's. A message that is still due will say so. */
-function afterWidening(outbox: Outbox, scope: Scope): Outbox {
-  const { wasSilenced: _, ...widened } = withScope(outbox, scope);
-  return widened.due.length > 0 ? widened : append(widened, "firing");
+/** The fault has turned out to be bad, or a wider place's. A message that is still due will say so. */
+function afterWorsening(outbox: Outbox, { finding }: IncidentState): Outbox {
+  const { wasSilenced: _, wasDegraded: __, ...rest } = withScope(outbox, finding.scope);
+  const worse = { ...rest, ...toldLevelOf(finding) };
+  return worse.due.length > 0 ? worse : append(worse, "firing");
 }
 
 /** A fault that hovers around the limit of its silence must not cause a message at each crossing. */

@@ -59,7 +59,8 @@ export function accountsFor(incident: Incident, ended: EndedFault): boolean {
     return true;
   // An outage or a bad fault has side effects of other kinds, but a milder fault does not explain a worse one.
   const hadNoReply = ended.finding.level === "bad" && ended.finding.kind === "no-answer";
-  const isSideEffect = finding.level === "bad" && (!hadNoReply || isAboutClock(finding));
+  const isSideEffect =
+    finding.level === "bad" && finding.kind !== "workload-ports" && (!hadNoReply || isAboutClock(finding));
   return isSideEffect && (contains(finding, ended.finding) || contains(ended.finding, finding));
 }
 

@@ -33,6 +33,7 @@ export const UNANNOUNCED_RESTART_WAIT_MS = 75_000;
 export const HISTORY_FINAL_AFTER_MS = 60_000;
 
 // 5. A degraded or silenced fault waits until it is neither, and one that comes and goes until it rests (outbox.ts).
+//    A degraded fault of the workloads' ports waits only until a workload uses them.
 
 export const QUIET_TIME_MS = 30 * 60_000;
 /**

@@ -9,7 +9,7 @@ import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { isInterruption, type PresentFault } from "../../beacon/diagnosis/summary/faults.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { linkIssueText } from "../../beacon/diagnosis/wording.js";
-import { faultMeasurementsJson, faultSidesJson } from "../../beacon/incidents/figures-json.js";
+import { faultMeasurementsJson, faultPortsJson, faultSidesJson } from "../../beacon/incidents/figures-json.js";
 import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../beacon/incidents/relation.js";
 import { LOCATING_MS } from "../../beacon/incidents/waits.js";
@@ -120,6 +120,7 @@ export function listedFault(entry: Entry) {
     /** True if the fault is tested only every two minutes, so that its times are approximate. */
     approximate: KINDS[finding.kind].isTestedRarely === true,
     figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
+    ...faultPortsJson(finding),
     /** The incident's worst figures in words. Without an incident, they are those of the worst link. Can be empty. */
     worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
     /** The ID is null without an incident: in a fault's first seconds, for an interruption, or without a writer. */

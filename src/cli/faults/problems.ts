@@ -16,6 +16,7 @@ import {
 import type { UnresponsiveHost } from "../../beacon/diagnosis/summary/members.js";
 import { listText } from "../../base/text/figure-text.js";
 import { failureToleranceText, lostQuorumWords, retireAdvice } from "../../beacon/diagnosis/summary/quorum.js";
+import { portsWords } from "../../beacon/diagnosis/reach/words.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import {
@@ -74,19 +75,27 @@ export function problemsOf(verdict: ClusterHealth, nowMs: number): Problem[] {
     ...silent.slice(0, 1).map((outage) => outageProblem(outage, isConsulSilent ? unexplained : [], verdict, nowMs)),
     ...lostZones.map((zone) => lostZoneProblem(zone, verdict, nowMs)),
     ...groupBy(isConsulSilent ? [] : unexplained, conditionOf).map((hosts) => lostHostsProblem(hosts, verdict, nowMs)),
-    ...unsilenced.flatMap((fault) => causeProblem(fault, verdict, nowMs) ?? []),
+    ...groupBy(unsilenced, sharedCauseOf).flatMap((group) => causeProblem(group, verdict, nowMs) ?? []),
     ...groupBy(found, cureOf).map((group) => findingsProblem(group, verdict, nowMs)),
     ...(refused.length === 0 ? [] : [refusedHostsProblem(verdict)]),
   ];
   return problems.sort((a, b) => Number(a.level !== "bad") - Number(b.level !== "bad"));
 }
 
-function causeProblem(
-  { finding, node, lost }: PresentFault,
-  verdict: ClusterHealth,
-  nowMs: number,
-): Problem | undefined {
-  const words = causeWordsOf(finding);
+/** Clients whose ports are closed in the same way share a problem. Any other cause has its own. */
+function sharedCauseOf(fault: PresentFault): unknown {
+  const { hint, scope, level } = fault.finding;
+  return hint?.type === "ports" ? [scope, level, hint.cause].join() : fault;
+}
+
+function causeProblem(group: Group<PresentFault>, verdict: ClusterHealth, nowMs: number): Problem | undefined {
+  const [{ finding, lost }] = group;
+  const node = group.length === 1 ? group[0].node : undefined;
+  const hosts = hostsText(group.map((fault) => ({ node: fault.node ?? "" })));
+  const words =
+    group.length > 1 && finding.hint?.type === "ports"
+      ? portsWords({ ...finding.hint, count: group.length }, hosts, group.length > 2 ? "these nodes" : hosts)
+      : causeWordsOf(finding);
   if (words === undefined) return undefined;
   const { level, sinceMs } = finding;
   const since = sinceMs === undefined ? undefined : `${capitalize(formatSinceUtc(sinceMs, nowMs))}.`;

@@ -66,6 +66,9 @@ const EXPLANATIONS: Partial<Record<FindingKind, { seen: string; ruledOut?: strin
     seen: "Consul's gossip port (8301 by default) is closed on this node.",
     ruledOut: "A broken link: test packets get through.",
   },
+  "workload-ports": {
+    seen: "Nomad, the job scheduler, gives each workload a TCP port on its node, to which other nodes connect.",
+  },
   "not-publishing": {
     seen: "The node's measurements do not reach Consul.",
     ruledOut: "An outage of the node: it still responds.",
@@ -179,6 +182,7 @@ function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: 
   if (hint?.type === "server")
     return `On the path from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
   if (hint?.type === "clock") return `At ${list(nodes) || "several nodes"}, and not in the network.`;
+  if (hint?.type === "ports" && scope === "cluster") return `At ${hint.count} nodes, among them ${hint.address}.`;
   if (hint?.type === "group") return `Between ${hint.size} nodes, among them ${list(hint.named)}.${count}`;
   if (scope === "link") return `On the path between ${nodes.toSorted().map(named).join(" and ")}.`;
   return scope === "host"
@@ -255,6 +259,8 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
   const mtu = distinct(states.flatMap(({ scanMtu }) => scanMtu ?? [])).at(-1);
   const port =
     ports.length === 0 ? "" : ` to port ${ports.slice(0, 3).join(" or ")}${ports.length > 3 ? " or others" : ""}`;
+  const arePortsCalled = states.some(({ portTests }) => portTests !== undefined);
+  const areContainersCalled = arePortsCalled && states.some(({ portOffer }) => portOffer?.containerPorts !== undefined);
   return {
     Method: [
       `A monitoring program (IBRL, the "sidecar") on each node sends UDP test packets${port} of other nodes, ` +
@@ -262,6 +268,8 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
         "second, with 112 bytes of payload. Times come from the nodes' clocks. The addresses shown are the current ones.",
       mtu !== undefined &&
         `Further tests use varying source ports (this report calls each one a flow), IP packets of up to ${bytesText(mtu)}, and TCP handshakes.`,
+      arePortsCalled &&
+        "Each node also opens TCP connections to a port of the sidecar and to a container on other nodes, at the address that Nomad gives to workloads.",
       faults.some(({ finding }) => finding.counters) &&
         "Counters come from the nodes' Linux kernels. A counter is listed if it rose much faster than usual during the fault.",
       faults.some(({ finding }) => finding.traces?.some(({ failing }) => failing)) &&
@@ -269,8 +277,9 @@ function methodRows({ nodes, faults }: ReportInputs): Rows {
           "ends at the last router. A * marks a hop that does not answer.",
     ],
     "Not tested": [
-      "Large transfers, bandwidth, the nodes' other addresses (such as IPv6), application ports, container bridges, " +
-        "overlay networks and other datacenters.",
+      "Large transfers, bandwidth, the nodes' other addresses (such as IPv6), " +
+        (areContainersCalled ? "other application ports, " : "application ports, container bridges, ") +
+        "overlay networks, DNS, each node's path to a database, and other datacenters.",
     ],
   };
 }

@@ -9,7 +9,7 @@ import { type EndedFault, isBadFault } from "../../beacon/diagnosis/summary/faul
 import type { LatencyRise } from "../../beacon/diagnosis/summary/latency-rises.js";
 import { firstNamesText, reportedFailures } from "../../beacon/diagnosis/summary/own-failures.js";
 import { pauseText } from "../../beacon/diagnosis/summary/pause-status.js";
-import { type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
+import { CONTAINER_BRIDGES, type LinkTestSummary, NEVER_TESTED } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { aboutText, labelText, locationText } from "../../beacon/diagnosis/wording.js";
 import { percentBoundText, timeText } from "../../base/text/figure-text.js";
@@ -299,13 +299,14 @@ function adviceWhenGood(tested: LinkTestSummary, { rises }: ClusterHealth): stri
 const MAX_STATED_LOSS_RATIO = 0.2;
 
 /** Says which tests ran and which did not. */
-function testedSentences(tested: LinkTestSummary, { isRaftWatched }: ClusterHealth): string[] {
+function testedSentences(tested: LinkTestSummary, { isRaftWatched, reachedClients }: ClusterHealth): string[] {
+  const { hostPorts = 0, containers = 0 } = reachedClients ?? {};
   const { maxLossRatio, unscanned, packetBytes, paths, tcp } = tested;
   const scans = packetBytes === undefined ? [] : [`MTU ${packetBytes}`, `ECMP (${pluralize(paths ?? 0, "flow")})`];
   const gaps = [
     ...(scans.length > 0 ? [] : ["MTU", "ECMP"]),
     ...(tcp ? [] : ["TCP"]),
-    ...NEVER_TESTED,
+    ...NEVER_TESTED.filter((name) => name !== CONTAINER_BRIDGES || containers === 0),
     ...(isRaftWatched ? [] : ["Raft"]),
   ];
   const loss = `loss below ${percentBoundText(maxLossRatio)}`;
@@ -313,6 +314,8 @@ function testedSentences(tested: LinkTestSummary, { isRaftWatched }: ClusterHeal
     ...(maxLossRatio <= MAX_STATED_LOSS_RATIO ? [loss] : []),
     ...scans,
     ...(tcp ? ["TCP handshakes"] : []),
+    ...(hostPorts > 0 ? [`dynamic ports (${pluralize(hostPorts, "node")})`] : []),
+    ...(containers > 0 ? [`containers (${pluralize(containers, "node")})`] : []),
   ];
   return [
     ...(passed.length > 0 ? [`Checks passed: ${passed.join(", ")}.`] : []),

@@ -5,7 +5,13 @@ import { isBadFault } from "../../beacon/diagnosis/summary/faults.js";
 import type { LinkTestSummary } from "../../beacon/diagnosis/summary/test-coverage.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
 import { adviceText, findingText } from "../../beacon/diagnosis/wording.js";
-import { faultMeasurementsJson, faultSidesJson, ratioToPercent, usToMs } from "../../beacon/incidents/figures-json.js";
+import {
+  faultMeasurementsJson,
+  faultPortsJson,
+  faultSidesJson,
+  ratioToPercent,
+  usToMs,
+} from "../../beacon/incidents/figures-json.js";
 import type { Silence } from "../../beacon/silence.js";
 import { printable } from "../terminal/printable.js";
 import { briefFaults } from "./fault-list.js";
@@ -49,6 +55,7 @@ function findingJson(finding: Finding) {
     links,
     /** The measurements of the finding's worst link. */
     figures: faultMeasurementsJson(worst, shareRatio),
+    ...faultPortsJson(finding),
     traces: (finding.traces ?? []).map(traceJson),
     text: printable(findingText(finding)),
     advice: printable(adviceText(finding)),

@@ -2,6 +2,7 @@
 import { isAboutClock } from "../../beacon/diagnosis/causes/clocks.js";
 import { shortageLabel } from "../../beacon/diagnosis/causes/shortages.js";
 import { endsOf, type LinkIssue } from "../../beacon/diagnosis/link-issue.js";
+import { portsLabel } from "../../beacon/diagnosis/reach/words.js";
 import type { PresentFault } from "../../beacon/diagnosis/summary/faults.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
@@ -143,6 +144,7 @@ function faultState({ view, finding }: NodeFacts, nowMs: number): StateText | un
 function shortText(finding: PresentFault["finding"]): string {
   if (finding.hint?.type === "nomad-client") return "Nomad is down";
   if (finding.hint?.type === "shortage") return shortageLabel(finding.hint.cause);
+  if (finding.hint?.type === "ports") return portsLabel(finding.hint);
   return isAboutClock(finding) ? "wrong clock" : KINDS[finding.kind].words.short;
 }
 

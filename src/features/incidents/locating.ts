@@ -5,9 +5,12 @@
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { FAR_WORSE_FACTOR, sizeOf } from "../../beacon/diagnosis/evidence/link-state.js";
 import { commonEndMs } from "../../beacon/diagnosis/evidence/network.js";
+import { MIN_WITNESSES } from "../../beacon/diagnosis/faulty-nodes.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { FAULT_CLASSIFICATION, type FindingKind, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { isOutage, type LinkIssue, linkIssuesOf } from "../../beacon/diagnosis/link-issue.js";
+import { type Client, isReached } from "../../beacon/diagnosis/reach/calls.js";
+import type { PortsHint } from "../../beacon/diagnosis/reach/words.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
 import { relationOf } from "../../beacon/incidents/relation.js";
 import { LINK_WAIT_MS } from "../../beacon/incidents/waits.js";
@@ -86,6 +89,24 @@ export function statusOnLinks(incident: Incident, links: readonly LinkView[]): F
   const recovered = own.filter((link) => !linkIssuesOf(link, {}).some(isAlike));
   if (own.length === 0) return "unknown";
   return recovered.length < own.length * RECOVERED_LINKS_RATIO ? "ongoing" : "ended";
+}
+
+/**
+ * Takes a fault of the workloads' ports that the diagnosis no longer shows. It has ended if its ports are reached, and is
+ * ongoing while new ports await their results.
+ */
+export function statusOnPorts({ scope, nodes }: Finding, hint: PortsHint, all: readonly Client[]): FaultStatus {
+  const statuses = all
+    .filter(({ node, offer }) => (scope === "cluster" ? offer.group === hint.group : nodes.includes(node)))
+    .flatMap((client): FaultStatus[] => {
+      const { hostPort, containerPorts } = client.offer;
+      const kind = hint.cause === "forwarding" || hostPort === undefined ? "container" : "host";
+      if (kind === "container" && containerPorts === undefined) return [];
+      const calls = client.calls[kind];
+      return [calls.some(isReached) ? "ended" : calls.length < MIN_WITNESSES ? "ongoing" : "unknown"];
+    });
+  const isMost = (status: FaultStatus) => statuses.filter((one) => one === status).length * 2 > statuses.length;
+  return isMost("ended") ? "ended" : isMost("ongoing") ? "ongoing" : "unknown";
 }
 
 /**

@@ -1,6 +1,7 @@
 /** Reads and diagnoses the whole cluster for the writer. This keeps the sidecar's cluster watch running. */
 import { findPossibleGroup } from "../../beacon/diagnosis/causes/closed-group.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
+import { type Client, clientsOf, currentStatesOf } from "../../beacon/diagnosis/reach/calls.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { isStillReported } from "../../beacon/diagnosis/summary/watched-hosts.js";
@@ -16,7 +17,14 @@ import { actionsOf, type LedgerAction, readLedger } from "../steering/ledger.js"
 import type { Core } from "../../feature.js";
 import { AgentRestarts } from "./notify/agent-restarts.js";
 import { UnannouncedRestarts } from "./notify/unannounced-restarts.js";
-import { endOnLinks, type FaultStatus, type LinkEvidence, statusOnLinks, waitForNodeMs } from "./locating.js";
+import {
+  endOnLinks,
+  type FaultStatus,
+  type LinkEvidence,
+  statusOnLinks,
+  statusOnPorts,
+  waitForNodeMs,
+} from "./locating.js";
 import { OutageLabels } from "./notify/outage-labels.js";
 import { Restarts } from "./restarts.js";
 import { SeenCauses } from "./seen-causes.js";
@@ -212,10 +220,15 @@ function faultStatusLookup(
   const down = namesOf(nodes.filter(({ fault }) => fault?.what === "node-down"));
   const reportedLinks = links.filter(({ a, b }) => reporting.has(a.name) && reporting.has(b.name));
   const areMostPaused = paused.size > reporting.size;
+  let clients: Client[] | undefined;
   return (incident: Incident): FaultStatus => {
     const { scope, nodes: place, worst, hint } = incident.finding;
     if (hint?.type === "target-host") return isStillReported(incident.finding, nodes) ? "ongoing" : "ended";
     const involves = (names: ReadonlySet<string>): boolean => place.some((node) => names.has(node));
+    if (hint?.type === "ports") {
+      const status = statusOnPorts(incident.finding, hint, (clients ??= clientsOf(currentStatesOf(nodes))));
+      return status === "unknown" && (areMostPaused || involves(paused) || involves(restarting)) ? "ongoing" : status;
+    }
     const onLinks = statusOnLinks(incident, reportedLinks);
     const isOfUnresponsiveNode = incident.condition !== undefined;
     if (isOfUnresponsiveNode) return onLinks === "ongoing" ? "ongoing" : "ended";

@@ -200,13 +200,15 @@ class Round {
 
   #ended(incident: Incident): Incident {
     const { narrowedAtMs = this.nowMs, ...rest } = incident;
-    const { scope, nodes } = incident.finding;
+    const { kind, scope, nodes } = incident.finding;
     const { ended, isMeasured, isMember = isMeasured } = this.observation;
     const isBack = nodes.every((node) => this.#isBack(node, incident));
     const signedEnd = signedEndOf(incident, ended);
     // Peers give up on a dead node after some minutes. If it has returned since, that was not the end of its outage.
     const signed = signedEnd?.isCutShort && isBack && incident.condition !== undefined ? undefined : signedEnd;
-    const isUnmeasured = (scope === "host" || scope === "link") && !isBack;
+    // A port's finding also ends if the port stays closed, but can no longer be told from a policy.
+    const isStillClosed = kind === "workload-ports" && this.observation.statusOf?.(incident) === "unknown";
+    const isUnmeasured = isStillClosed || ((scope === "host" || scope === "link") && !isBack);
     const endMs = this.observation.endOf?.(incident) ?? signed?.untilMs ?? Infinity;
     const untilMs = Math.max(incident.lastSinceMs, Math.min(endMs, narrowedAtMs));
     const isCutShort = isUnmeasured ? true : signed?.isCutShort;
@@ -404,7 +406,7 @@ function sizeOf(worst: Finding["worst"]): number {
 /** Adds the actions on the incident's node. Its eligibility returns only some minutes after the fault has ended. */
 function withActions(incident: Incident, actions: readonly IncidentAction[]): Incident {
   const { finding, sinceMs, untilMs = Infinity } = incident;
-  if (finding.scope !== "host" || finding.level !== "bad") return incident;
+  if (finding.scope !== "host" || finding.level !== "bad" || finding.kind === "workload-ports") return incident;
   const lastMs = incident.actions.at(-1)?.atMs ?? sinceMs - 1;
   const added = actions.filter(
     ({ node, atMs, what }) => node === finding.nodes[0] && atMs > lastMs && (atMs <= untilMs || what === "eligible"),

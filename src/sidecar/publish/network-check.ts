@@ -38,8 +38,18 @@ export function networkCheck(
   beacon: Beacon,
   shown?: NetworkCheck,
 ): NetworkCheck {
-  const check = withSlowPorts(buildCheck(network, beacon), network);
+  const check = withSlowPorts(withClosedPorts(buildCheck(network, beacon), network), network);
   return shown?.subject === check.subject && !hasLatencyOrLossChanged(shown.figures, check.figures) ? shown : check;
+}
+
+/** Even a bad finding only degrades the node, because routes leave out a node with a warning or the tag `network-bad`. */
+function withClosedPorts(check: NetworkCheck, network: OwnNetworkDiagnosis | undefined): NetworkCheck {
+  const finding = network?.findings.find(({ kind }) => kind === "workload-ports");
+  if (finding === undefined) return check;
+  const note = `${findingText(finding)} ${adviceText(finding)}`;
+  const state = check.state === "bad" ? "bad" : "degraded";
+  const output = state === "bad" ? `${check.output} ${note}` : `${note} ${check.output}`;
+  return { ...check, state, subject: `${check.subject} ${note}`, output };
 }
 
 function withSlowPorts(check: NetworkCheck, network: OwnNetworkDiagnosis | undefined): NetworkCheck {

@@ -3,6 +3,7 @@
  * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
 import type { CatalogNode } from "../../agents/consul/api.js";
+import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { diagnoseHost, type HostDiagnosis, isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -68,14 +69,17 @@ export class OwnDiagnosis {
     const { clock, self, peerRecords, silences } = this.deps;
     const { links = [] } = own;
     const [faulty, reporters] = [faultyPeers(own), peerRecords.faultReporters()];
-    const { findings = [], troubles = [] } = this.current ?? {};
+    const { findings = [], troubles = [], silenced = [] } = this.current ?? {};
     if (faulty.length + reporters.length + troubles.length === 0) {
       this.#peerStates = undefined;
       return;
     }
     const isHit = reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length;
-    const isSuspect =
-      findings.some(({ scope }) => scope === "host") || (isHit && !findings.some(isBoundaryOrClusterFinding));
+    // A port can stay closed for months, so its finding is reread only at the usual interval.
+    const ofPorts = ({ kind }: Finding): boolean => kind === "workload-ports";
+    const isExplained =
+      findings.some(isBoundaryOrClusterFinding) || (troubles.length === 0 && [...findings, ...silenced].some(ofPorts));
+    const isSuspect = findings.some((one) => one.scope === "host" && !ofPorts(one)) || (isHit && !isExplained);
     const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
     const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
     if (clock.monoMs() - this.#readAtMs < intervalMs) return;

@@ -2,13 +2,18 @@
 import type { LinkView } from "../../quality/links.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 
-/** The test of TCP sends no data, and all tests use one address of each node. */
+/** The links' tests leave this out, but peers call a container on each client that has a suitable one. */
+export const CONTAINER_BRIDGES = "containers' bridges";
+
+/** The test of TCP sends no data, and all tests of links use one address of each node. */
 export const NEVER_TESTED = [
   "large transfers",
   "bandwidth",
   "other addresses and ports",
-  "containers' bridges",
+  CONTAINER_BRIDGES,
   "overlays",
+  "DNS",
+  "each client's path to a database",
   "other datacenters",
 ];
 

@@ -5,7 +5,7 @@ import type { DependencyOutage } from "../../../beacon/trust/node-view.js";
 import { KINDS } from "../../../beacon/diagnosis/kinds.js";
 import { lostQuorumWords, retireAdvice } from "../../../beacon/diagnosis/summary/quorum.js";
 import { aboutText, adviceText, causeWordsOf } from "../../../beacon/diagnosis/wording.js";
-import { faultMeasurementsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
+import { faultMeasurementsJson, faultPortsJson, faultSidesJson } from "../../../beacon/incidents/figures-json.js";
 import { type Incident, isNodeOutage } from "../../../beacon/incidents/incident.js";
 import type { Fault } from "../../../beacon/diagnosis/summary/faults.js";
 import {
@@ -155,6 +155,8 @@ function noRecoveryText(due: DueMessage): string {
 
 function whyNoRecovery({ finding, condition }: Incident): string {
   if (finding.hint?.type === "quorum") return "the server was replaced or retired, or has been gone for a day";
+  if (finding.hint?.type === "ports")
+    return "the ports are no longer tested, or are as closed as those of similar clients";
   return condition === "down" || condition === "cut-off"
     ? "the node is no longer monitored, for example because it was removed from Consul or Nomad"
     : "the affected links are no longer probed";
@@ -351,6 +353,7 @@ function findingJson(incident: Incident) {
     approximate: KINDS[finding.kind].isTestedRarely === true,
     occurrences,
     figures: faultMeasurementsJson(worst, shareRatio),
+    ...faultPortsJson(finding),
     text: incidentText(incident),
     worst: worstText(incident),
   };

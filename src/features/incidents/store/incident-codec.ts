@@ -5,6 +5,7 @@ import type { CauseHint, Finding } from "../../../beacon/diagnosis/findings.js";
 import { FAULT_LEVELS, FINDING_KINDS, KINDS } from "../../../beacon/diagnosis/kinds.js";
 import type { LinkIssue } from "../../../beacon/diagnosis/link-issue.js";
 import { FAULT_SCOPES } from "../../../beacon/diagnosis/places.js";
+import { PORT_CAUSES } from "../../../beacon/diagnosis/reach/words.js";
 import { NODE_CONDITIONS } from "../../../beacon/diagnosis/summary/faults.js";
 import { type Incident, INCIDENT_ID_RULE } from "../../../beacon/incidents/incident.js";
 import { decodeOutbox } from "../../../beacon/incidents/outbox.js";
@@ -66,6 +67,14 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   agent: object({ cause: stringEnum(AGENT_CAUSE_NAMES), node: text, address: text, witness: text }),
   clock: object({ offsetMs: checked<number>("an offset", Number.isSafeInteger) }),
   group: object({ size: count, named: strings }),
+  ports: object({
+    cause: stringEnum(PORT_CAUSES),
+    group: string,
+    address: text,
+    port: optional(count),
+    isUsed: trueOrAbsent,
+    count: optional(count),
+  }),
   "new-key": object({}),
   "nomad-client": object({}),
   "target-host": object({ service: text }),

@@ -806,7 +806,7 @@ describe("statusLineOf: what was tested", () => {
   test("names what was not tested", () => {
     expect(lineFor({}).basis).toContain(
       "ECMP (32 flows), TCP handshakes. Not tested: large transfers, bandwidth, other addresses and ports, " +
-        "containers' bridges, overlays, other datacenters, Raft.",
+        "containers' bridges, overlays, DNS, each client's path to a database, other datacenters, Raft.",
     );
   });
 
@@ -838,7 +838,8 @@ describe("statusHeaderLines", () => {
       "All 10 links are good. 5 nodes reach each other as usual.",
       "Checks passed: loss below 0.5 %, MTU 1500, ECMP (32 flows), TCP handshakes.",
       "Not tested: large transfers, bandwidth, other addresses and ports, containers'",
-      "bridges, overlays, other datacenters, Raft.",
+      "bridges, overlays, DNS, each client's path to a database, other datacenters,",
+      "Raft.",
     ]);
   });
 
