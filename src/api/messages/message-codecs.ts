@@ -2,7 +2,7 @@
  * Builds codecs that convert between a protobuf message and a plain object from one table of fields, without
  * validation. The codecs of the probe messages are here too, because both client and server use them.
  */
-import { type Field, type Fields, flag, message, optional } from "../../base/fields.js";
+import { type Field, type Fields, flag, message, optional, trueOrAbsent } from "../../base/fields.js";
 import { pathTraceField } from "../../beacon/records/codecs/link-codec.js";
 import type { ibrl } from "../../proto/messages.js";
 import type { ProbedNode, OnDemandProbeRequest } from "../../sidecar/probe/on-demand-probes.js";
@@ -51,6 +51,7 @@ export const SCAN_FIGURES_CODEC = messageCodec<ibrl.v1.ScanFigures.$Properties, 
   newFlowLossRatio: optional(number),
   largePacketLossRatio: optional(number),
   rttUs: optional(number),
+  isExact: trueOrAbsent,
   badPaths: optional(message({ shareRatio: number, lossRatio: number })),
   mtu: number,
   packetBytes: optional(number),

@@ -36,6 +36,9 @@ export function progressText(progress: Parameters<ExamineOptions["onProgress"]>[
   return `Testing ${pluralize(members, "member")}: ${time}${looking}`;
 }
 
+/** Consul's acks have no timestamps, so the time that an agent takes to reply cannot be subtracted. */
+const UPPER_BOUND_NOTE = "RTT is an upper bound: it includes the time that Consul takes to reply";
+
 export function doctorText(examination: Examination, options: TableOptions): string {
   const { level, statements, summary, basis } = doctorVerdict(examination);
   const wrapped = (text: string, look = ""): string[] => {
@@ -44,13 +47,14 @@ export function doctorText(examination: Examination, options: TableOptions): str
     return code === undefined ? lines : lines.map((line) => `\u001b[${code}m${line}\u001b[0m`);
   };
   const rows = worstFirst(examination);
-  const table = layOutTable(columnsOf(examination), rows, options, emptyColumns(examination));
+  const table = layOutTable(columnsOf(examination, options), rows, options, emptyColumns(examination));
+  const boundNote = rows.some(({ rttUs }) => rttUs !== undefined) && UPPER_BOUND_NOTE;
   const { needs, commands } = nextSteps(examination);
   const paragraphs = [
     ...statements.map((one) => [...wrapped(sentences(one.text, one.proof), one.level), ...wrapped(one.advice)]),
     [...wrapped(summary, statements.length === 0 ? level : ""), ...wrapped(basis)],
     notesOf(examination).flatMap((note) => wrapped(note)),
-    rows.length === 0 ? [] : [renderTableWithNotes(table)],
+    rows.length === 0 ? [] : [renderTableWithNotes(table, boundNote)],
     [...wrapped(needs), ...commands.map((command) => `  ${command}`)],
   ];
   return paragraphs
@@ -174,7 +178,9 @@ function emptyColumns({ members }: Examination): string[] {
   return members.every(({ paths }) => paths === 0) ? ["largest", "paths"] : [];
 }
 
-function columnsOf(examination: Examination): Columns<TestedMember> {
+function columnsOf(examination: Examination, { columns }: TableOptions): Columns<TestedMember> {
+  // In a pipe, the column stays a number.
+  const boundMark = columns === Infinity ? "" : "≤";
   return {
     node: { cell: ({ name }) => name, isLeftAligned: true, shrinkOrder: 1 },
     address: { isLeftAligned: true, dropOrder: 1 },
@@ -183,7 +189,7 @@ function columnsOf(examination: Examination): Columns<TestedMember> {
       isLeftAligned: true,
       dropOrder: 4,
     },
-    rtt: { cell: ({ rttUs }) => formatOrDash(rttUs, (us) => formatMs(us / 1_000)) },
+    rtt: { cell: ({ rttUs }) => formatOrDash(rttUs, (us) => boundMark + formatMs(us / 1_000)) },
     loss: { cell: (member) => formatOrDash(lossOf(member), formatPercent) },
     sent: { cell: ({ sent }) => String(sent), dropOrder: 3 },
     largest: { cell: ({ packetBytes }) => packetBytes?.toString(), dropOrder: 5 },

@@ -254,7 +254,7 @@ function basisText(good: readonly TestedMember[], examination: Examination): str
       .join(", ");
   return sentences(
     `Checked: ${listed(true)}. Not tested: ${listed(false)}.`,
-    slowest.rttUs !== undefined && `Slowest good link: ${timeText(slowest.rttUs)}, to ${slowest.name}.`,
+    slowest.rttUs !== undefined && `Slowest good link: at most ${timeText(slowest.rttUs)}, to ${slowest.name}.`,
     examination.elapsedMs < LONG_TEST_MS && "To detect lower loss rates, use `--for 5m`.",
   );
 }

@@ -74,6 +74,7 @@ export function scanDocument(given: string, sidecar: string, host: ProbedHost, f
     received: sent - lost,
     visibleLossRatio: sent < MIN_PROBES ? undefined : smallestVisibleLoss(sent),
     rttMs: rttUs === undefined ? undefined : Math.round(rttUs) / 1_000,
+    exact: rttUs === undefined ? undefined : figures.isExact === true,
     badPaths,
     mtu,
     packetBytes,
@@ -130,9 +131,9 @@ export function scanRefusalText(given: string, report: SidecarReport): string {
 }
 
 function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {
-  const { sent, lost, newFlows, answeredNewFlows, blocksNewFlows, newFlowLossRatio, rttUs } = figures;
+  const { sent, lost, newFlows, answeredNewFlows, blocksNewFlows, newFlowLossRatio } = figures;
   if (lost === sent) return evaluateUnansweredScan(host, figures);
-  const reply = passed(rttUs === undefined ? "replies arrive" : `round trip ${timeText(rttUs)}`);
+  const reply = passed(replyText(figures));
   const size = packetSizeCheck(host, figures);
   if (blocksNewFlows || answeredNewFlows === 0) {
     const rest = untested("new flows fail");
@@ -158,6 +159,11 @@ function evaluateScan(host: ProbedHost, figures: ScanFigures): Record<TestName, 
     "large-packets": size,
     tcp: tcpCheck(host, figures),
   };
+}
+
+function replyText({ rttUs, isExact }: ScanFigures): string {
+  if (rttUs === undefined) return "replies arrive";
+  return isExact ? `round trip ${timeText(rttUs)}` : `round trip at most ${timeText(rttUs)}, including waits for a CPU`;
 }
 
 function evaluateUnansweredScan(host: ProbedHost, figures: ScanFigures): Record<TestName, CheckResult> {

@@ -83,6 +83,8 @@ export type OnDemandEvent =
  */
 const WARM_UP_MS = 15_000;
 const SCAN_WARM_UP_PING = { count: 1, intervalMs: 1_000, timeoutMs: 1_000, giveUpAfter: 0 };
+/** The replies to a scan have no kernel timestamps, so these probes follow it and measure the round trip. */
+const SCAN_TIMING_PING = { count: 5, intervalMs: 100, timeoutMs: 500, giveUpAfter: 2 };
 /** A request waits this long for the record of a node that is not yet a known peer. */
 const RECORD_TIMEOUT_MS = 5_000;
 /** The addresses of unknown senders are looked up in Consul at most this often. */
@@ -159,14 +161,24 @@ export class OnDemandProbes {
     if (host.isGuest) await prober.ping(pingOptions(SCAN_WARM_UP_PING, host, peer.keys), () => {}, signal);
     const startedAtMs = Math.round(clock.nowMs());
     const { ports, ...figures } = await prober.scan(target, signal);
+    const exactTime = figures.lost < figures.sent && (await this.#measureExactTime(host, peer.keys, signal));
     const link = { peer: peer.name, address: target.address, port: target.port };
     const trace = ports && (await tracer.traceOnDemand({ ...link, ports }, signal));
     return {
       ...figures,
+      ...exactTime,
       startedAtMs,
       ...(port.contact && { sourceAddress: port.contact.address }),
       ...(trace && { trace }),
     };
+  }
+
+  /** Returns undefined if an end lacks kernel timestamps, or if the probes are lost or find no free source port. */
+  async #measureExactTime(host: ProbedNode, keys: AgreedKeys, signal: AbortSignal) {
+    const options = pingOptions(SCAN_TIMING_PING, { ...host, isKnown: true }, keys);
+    const result = await this.deps.prober.ping(options, () => {}, signal).catch(() => undefined);
+    const { rtt, isExact } = result?.summary ?? {};
+    return rtt && isExact && { rttUs: rtt.p50Us, isExact };
   }
 
   /**

@@ -21,8 +21,10 @@ export interface ScanFigures {
   /** The scan probed this many flows beside that of the regular probes, and this many of them got a reply. */
   newFlows: number;
   answeredNewFlows: number;
-  /** The median round trip, including the time in the peer's reflector. */
+  /** The median round trip. Unless it is exact, it is an upper bound that includes both hosts' waits for a CPU. */
   rttUs?: number;
+  /** True if the round trip comes from the timestamps of both kernels. */
+  isExact?: true;
   /** Whether the loss is too high to be chance on a good link. */
   isLossy: boolean;
   /** Whether new flows fail while the flow of the regular probes passes. If only a share of them fails, it is given. */

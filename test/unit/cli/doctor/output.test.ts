@@ -142,6 +142,14 @@ describe("doctorDocument", () => {
 });
 
 describe("doctorText", () => {
+  test("marks each round trip as an upper bound, but keeps the column a number in a pipe", async () => {
+    const examination = await examined([{}, {}]);
+    const [inTerminal, inPipe] = [120, Infinity].map((columns) => doctorText(examination, { columns, color: false }));
+    expect(inTerminal).toMatch(/^node-2 .* ≤\d/m);
+    expect(inPipe).not.toContain("≤");
+    expect(inPipe).toMatch(/Slowest good link: at most \d[^]*RTT is an upper bound/);
+  });
+
   test("has the sentence, then the table with the worst first, then what a sidecar needs", async () => {
     const examination = await examined([{}, { mtu: 1_400 }, {}]);
     const servers = [{ of: "Nomad", name: "node-4", address: "10.0.0.4", port: 4647, result: "blocked" }] as const;
@@ -153,7 +161,9 @@ describe("doctorText", () => {
       expect.stringMatching(
         /^1 of 3 links from node-1 is good\. A test from one node cannot show whether the peer or the path/,
       ),
-      expect.stringMatching(/^NODE .*\nnode-3 .* 1400 .*\nnode-4 .* 4647 blocked\nnode-2 .* 1500 .* -$/),
+      expect.stringMatching(
+        /^NODE .*\nnode-3 .* 1400 .*\nnode-4 .* 4647 blocked\nnode-2 .* 1500 .* -\nRTT is an upper bound.*$/,
+      ),
       expect.stringMatching(
         /needs no token.* free: UDP 8862\. Nomad was not found.*\n {2}hypercore sidecar --beacon-events off$/,
       ),

@@ -5,6 +5,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { jest } from "@jest/globals";
 import { ConsulError } from "../../../../src/agents/consul/api.js";
+import type { LinkSummary } from "../../../../src/beacon/quality/statistics.js";
+import type { ScanFigures } from "../../../../src/sidecar/probe/scan/on-demand-scan.js";
 import type { ProbePeer } from "../../../../src/sidecar/probe/peers/known-peers.js";
 import { ReachHistory } from "../../../../src/sidecar/probe/thread/reach-history.js";
 import {
@@ -42,7 +44,7 @@ const ORDER: OnDemandProbeRequest = {
 };
 
 /** Sets up a node of a large cluster. It sends no packets, and records its targets in `pinged`. */
-async function inLargeCluster() {
+async function inLargeCluster(scanned: Partial<ScanFigures> = {}, summary: Partial<LinkSummary> = {}) {
   const node = new ProbingNode(PEERS, 8);
   await node.pass(10_000);
   const names = new Set(node.known.map(({ name }) => name));
@@ -84,12 +86,13 @@ async function inLargeCluster() {
           blocksNewFlows: false,
           mtu,
           tcp: "unknown",
+          ...scanned,
         };
       },
       ping: async ({ address }) => {
         pinged.push(node.known.find(({ contact }) => contact.address === address)?.name ?? "");
         await new Promise<void>((resolve) => (end = resolve));
-        return { summary: {} as never, leftOut: 0, refused: {} as never };
+        return { summary: summary as LinkSummary, leftOut: 0, refused: {} as never };
       },
     },
   });
@@ -170,6 +173,22 @@ describe("OnDemandProbes", () => {
     end();
     expect(await running).toMatchObject([{ host: { isGuest: true } }, { scan: { mtu: 1_500 } }]);
     expect(pinged).toEqual([unknownNode.name, `scan ${unknownNode.address}`]);
+    await node.stop();
+  });
+
+  const rtt = { minUs: 15, p50Us: 20, p95Us: 30, p99Us: 30 };
+  test.each<[string, Partial<LinkSummary>, Partial<ScanFigures>]>([
+    ["the kernels' round trip", { rtt, isExact: true }, { rttUs: 20, isExact: true }],
+    ["its own upper bound if an end lacks timestamps", { rtt }, { rttUs: 800 }],
+    ["its own upper bound if the timing probes are lost", {}, { rttUs: 800 }],
+  ])("gives a scan %s", async (_, summary, expected) => {
+    const { node, run, pinged, end } = await inLargeCluster({ sent: 500, rttUs: 800 }, summary);
+    for (const taker of [node.port, ...node.known]) taker.scanMtu = 1_500;
+    const running = run({ host: node.known[0]?.name ?? "", isScan: true });
+    while (pinged.length < 2) await nextTurn();
+    end();
+    const { scan } = (await running).at(-1) as { scan: ScanFigures };
+    expect({ rttUs: scan.rttUs, isExact: scan.isExact }).toEqual(expected);
     await node.stop();
   });
 

@@ -146,6 +146,13 @@ describe("scanNow", () => {
     expect(document.result).toBe(marks.includes("FAIL") ? "failed" : marks.includes("--") ? "incomplete" : "passed");
   });
 
+  test("marks its round trip as an upper bound, unless the kernels have measured it", async () => {
+    const { figures, document, text } = await scan({});
+    expect([document.exact, text]).toEqual([false, expect.stringContaining("round trip at most 2 ms, including")]);
+    const exact = scanDocument("web-17", AT, HOST, { ...figures, rttUs: 20, isExact: true });
+    expect([exact.exact, scanText(exact)]).toEqual([true, expect.stringContaining("round trip 0.02 ms\n")]);
+  });
+
   test("names a share of dropped new flows, and does not blame the probe port", async () => {
     const answered = new Set([0]);
     const drops: Link["drops"] = ({ flow }, random) => {
