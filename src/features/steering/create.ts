@@ -1,4 +1,5 @@
 /** Builds the feature that steers Nomad's scheduler, by the ranks and the eligibility of its clients. */
+import { portAccessOf } from "../../beacon/diagnosis/reach/access.js";
 import { healthForWorkOf, outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
 import type { Core, Feature } from "../../feature.js";
 import { every, type Loops } from "../../runtime/loops.js";
@@ -130,6 +131,7 @@ export function createSteering(core: Core, placement: Placement, availability: R
         views,
         healthForWorkOf({ nodes: views, silent: view.outages(), nowMs, links }),
         failed?.value,
+        portAccessOf(views, nowMs),
       );
     },
   });

@@ -10,6 +10,7 @@ import {
   withoutTemplates,
 } from "../calls/service-uses.js";
 import { taskGroups } from "../decode.js";
+import { dynamicPortsOf } from "../dynamic-ports.js";
 import { type JobName, jobNameFields } from "../job-name.js";
 import { writableMountsOf } from "./driver-mounts.js";
 import { decodeHealthRules } from "./health.js";
@@ -156,6 +157,7 @@ function decodeGroup(group: json.JsonObject, job: json.JsonObject) {
     maxCount,
     ...readMoveKeys(job, group),
     services,
+    dynamicPorts: dynamicPortsOf(group),
     templates,
     /** Undefined if the group looks like a stateless web service. */
     doubt: doubtAbout(group, job),

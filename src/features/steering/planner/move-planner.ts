@@ -22,6 +22,7 @@ import type { Round } from "../round/round.js";
 import { hasGained, reviewAttempt, withAttempt } from "./attempts.js";
 import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
+import { ClosedClients } from "./closed-clients.js";
 import { reviewRecord, withRecord } from "./dry-run.js";
 import { isOptional } from "./goals.js";
 import { inOrderOfWorth, storedStay } from "./jobs/stored-stays.js";
@@ -39,6 +40,7 @@ import {
 } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
+import { ExcludedClients, type ExcludedClientsDeps } from "./rebalance/excluded-clients.js";
 import { Rebalancer, type RebalancerDeps } from "./rebalance/rebalancer.js";
 import { RestingJobs } from "./rebalance/resting-jobs.js";
 import { Room } from "./room.js";
@@ -58,6 +60,7 @@ export interface MovePlannerDeps
     WaitsDeps,
     Pick<MovableJobsDeps, "selection">,
     Omit<RebalancerDeps, "clock">,
+    Pick<ExcludedClientsDeps, "userJobs">,
     Omit<StopGuardDeps, "nomad" | "clock"> {
   nomad: StopGuardDeps["nomad"] & Pick<NomadSteering, "movableJobs" | "job" | "planAllocations">;
   pause: { readonly isPaused: boolean };
@@ -105,6 +108,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   readonly #turns: JobTurns;
   readonly #waits: Waits;
   readonly #health: ClientHealth;
+  readonly #closedClients: ClosedClients;
   readonly #rebalancer: Rebalancer;
   readonly #resting: RestingJobs;
   readonly #room: Room;
@@ -122,7 +126,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#jobs = new MovableJobs(deps);
     this.#waits = new Waits({ targetOf: (policy) => this.#targetOf(policy), clock: deps.clock });
     this.#health = new ClientHealth(deps.clock);
-    this.#rebalancer = new Rebalancer(deps, this.#health, this.#waits);
+    const excluded = new ExcludedClients(deps);
+    this.#closedClients = new ClosedClients({ excluded, jobs: this.#jobs, clock: deps.clock });
+    this.#rebalancer = new Rebalancer(deps, excluded, this.#health, this.#waits);
     this.#resting = new RestingJobs(deps.clock);
     this.#room = new Room(deps);
     this.#spacing = new MoveSpacing(deps);
@@ -199,6 +205,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     this.#cluster = { clients, avoided, ineligible };
     this.#waits.retain(jobs);
     this.#health.observe(clients, conditions.nodes);
+    this.#closedClients.observe(conditions.nodes.values(), ledger);
     const targets = clients.filter(({ id, isSchedulable }) => isSchedulable && this.#rebalancer.mayBeTarget(id));
     if (this.#resting.observe(targets.map(({ id }) => id))) this.#rebalancer.noteNewTarget();
     const { moves } = past;
@@ -373,6 +380,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       areWritesBehind: areWritesBehind(),
       waits: this.#waits,
       health: this.#health,
+      closedClients: this.#closedClients,
       rebalancer: this.#rebalancer,
       room: this.#room,
       spacing: this.#spacing,

@@ -15,6 +15,7 @@ import { RANK, type RankedClient } from "../ranks/rank.js";
 import { reasonNotToRepeat } from "./attempts.js";
 import type { Candidate } from "./candidates.js";
 import type { ClientHealth } from "./client-health.js";
+import type { ClosedClients } from "./closed-clients.js";
 import { provenAt, reasonToWait, type Timing, usualWaitMs } from "./delays.js";
 import { reasonNotToRecord } from "./dry-run.js";
 import { type Goal, isOptional } from "./goals.js";
@@ -31,6 +32,7 @@ export type PastMoves = Pick<Ledger, "moves" | "lastFailure" | "lastOptionalFail
 export interface Proposal extends Timing {
   wait: Wait;
   health: ClientHealth;
+  closedClients: ClosedClients;
   candidate: Candidate;
   stop: ProposedStop;
   /** The IDs of the clients for which the allocation would be stopped. */
@@ -59,6 +61,7 @@ const RULES: readonly Rule[] = [
   ({ candidate, observed, dryRuns }) => reasonNotToRecord(candidate, observed.job, dryRuns),
   ({ isPaused }) => (isPaused ? { code: "paused" } : undefined),
   reasonInJob,
+  ({ candidate, observed, closedClients }) => closedClients.reasonToStay(candidate, observed),
   reasonToAwaitHeldClients,
   (move) => reasonNotToRepeat(move, usualWaitMs(move.candidate, move.delays)),
   ({ candidate, observed: { job, nowMs }, past }) =>
@@ -69,6 +72,8 @@ const RULES: readonly Rule[] = [
   ({ candidate, observed, rebalancer }) => rebalancer.reasonToWait(candidate, observed),
   (move) => reasonToWait(move.wait, move.targets, move),
   reasonToAwaitRanks,
+  ({ candidate, observed, closedClients, spacing, signal }) =>
+    closedClients.reasonToWait(candidate, observed, spacing.hasBegun(candidate.allocation.id), signal),
   reasonToAwaitReplacements,
   // A marked move has passed this rule, and must not be called off because one that began beside it has stopped first.
   ({ candidate: { allocation, goal }, spacing, past, observed }) =>

@@ -2,6 +2,7 @@
 import { isAboutClock } from "../../../beacon/diagnosis/causes/clocks.js";
 import type { DiagnosisInputs } from "../../../beacon/diagnosis/diagnosis.js";
 import type { Finding } from "../../../beacon/diagnosis/findings.js";
+import type { PortAccess } from "../../../beacon/diagnosis/reach/access.js";
 import { healthForWorkOf, outageHidesNodeStates, type CurrentHealth } from "../../../beacon/diagnosis/verdict.js";
 import { findingText } from "../../../beacon/diagnosis/wording.js";
 import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
@@ -28,6 +29,8 @@ export interface NodeCondition {
   isAliveWithoutSidecar?: boolean;
   /** True if the node's links have a bad fault for which no single node is to blame. That leaves its condition as it is. */
   sharesFault?: boolean;
+  /** Says whether the other nodes reach the node's workloads. That leaves its condition as it is. */
+  ports?: PortAccess | undefined;
 }
 
 /** The durations are those that the placement leader has observed itself. */
@@ -71,6 +74,7 @@ export function classifyNodes(
   nodes: readonly NodeView[],
   verdict: CurrentHealth,
   failed?: readonly string[],
+  ports?: ReadonlyMap<string, PortAccess>,
 ): Map<string, NodeCondition> | undefined {
   if (verdict.silent.some((source) => outageHidesNodeStates(source, verdict.silent))) return undefined;
   const nodeFindings = verdict.findings.filter(({ scope }) => scope === "host");
@@ -109,7 +113,7 @@ export function classifyNodes(
       ...unfit,
     };
   };
-  return new Map(nodes.map((view) => [view.name, conditionOf(view)]));
+  return new Map(nodes.map((view) => [view.name, { ...conditionOf(view), ports: ports?.get(view.name) }]));
 }
 
 /** Returns the IDs of the clients that the leader would find bad with the same records. */

@@ -6,6 +6,7 @@ import {
   policyOfAttribute,
   RANK,
   rankAttribute,
+  type RankedClient,
   type Side,
   sideAttribute,
   SIDES,
@@ -54,6 +55,11 @@ export function renderedBlocksOf(group: Blocks): RenderedBlocks | undefined {
 export function isGuarded(group: Blocks): boolean {
   const blocks = renderedBlocksOf(group);
   return (blocks === "spread" || blocks === "plain") && ownSpreadsOf(group).length === 0;
+}
+
+/** Returns true if the guard keeps the group off this client. It knows only the rank that Nomad shows. */
+export function isKeptOff(client: RankedClient, group: Blocks, policy: string): boolean {
+  return ((client.held ?? client).ranks.get(policy) ?? RANK.noData) >= RANK.poor && isGuarded(group);
 }
 
 /** Returns true for the affinity of `--spread`, which prefers every client that is not poor. */

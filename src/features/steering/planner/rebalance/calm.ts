@@ -9,7 +9,7 @@ import type { Candidate, ObservedJob } from "../candidates.js";
 import type { ClientHealth } from "../client-health.js";
 import { nameOf, rankOf } from "../jobs/movable-groups.js";
 import { clientsOfJob } from "../reach.js";
-import { isGuarded } from "../jobs/rendered-blocks.js";
+import { isKeptOff } from "../jobs/rendered-blocks.js";
 import { groupWaitEnd, type MoveDelays, provenAt } from "../delays.js";
 import type { Wait } from "../waits.js";
 
@@ -60,9 +60,8 @@ export function reasonToAwaitCalm(candidate: Candidate, around: Surroundings): S
   const usable = (all: readonly RankedClient[]) =>
     clientsOfJob(candidate, observed.job, all).filter(({ id }) => !excluded.has(id));
   const clients = usable(observed.clients);
-  // The guard knows only the rank that Nomad shows, and a spread of the job's own outweighs it.
-  const isPoor = ({ ranks }: Pick<RankedClient, "ranks">) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor;
-  const choosable = clients.filter((one) => one.isSchedulable && !(isGuarded(group) && isPoor(one.held ?? one)));
+  const isPoor = ({ ranks }: RankedClient) => (ranks.get(policy) ?? RANK.noData) >= RANK.poor;
+  const choosable = clients.filter((one) => one.isSchedulable && !isKeptOff(one, group, policy));
   const used = clients.filter(({ id }) => usedIds.has(id));
   const faulty =
     used.find(({ id }) => health.isFaulty(id)) ?? choosable.find((one) => health.isFaulty(one.id) || isPoor(one));

@@ -7,9 +7,9 @@ import type { ClientHealth } from "../client-health.js";
 import { type MoveDelays, waitsOfGroup } from "../delays.js";
 import type { Waits } from "../waits.js";
 import { reasonToAwaitCalm, reasonToGiveWay, type Surroundings } from "./calm.js";
-import { ExcludedClients, type ExcludedClientsDeps } from "./excluded-clients.js";
+import type { ExcludedClients } from "./excluded-clients.js";
 
-export interface RebalancerDeps extends ExcludedClientsDeps {
+export interface RebalancerDeps {
   /** Reads the clients afresh. Their ranks are those in Nomad, which no round has confirmed. */
   readClients: (datacenter: string, signal: AbortSignal) => Promise<readonly RankedClient[]>;
   delays: MoveDelays;
@@ -20,18 +20,16 @@ export interface RebalancerDeps extends ExcludedClientsDeps {
 const CLIENTS_TTL_MS = 10_000;
 
 export class Rebalancer {
-  readonly #excluded: ExcludedClients;
   /** In one check of a job, all allocations of a group share the reason to wait. */
   readonly #reasons = new WeakMap<ObservedJob, Map<string, StayReason | undefined>>();
   #unranked: { clients: readonly RankedClient[]; atMonoMs: number } | undefined;
 
   constructor(
     private readonly deps: RebalancerDeps,
+    private readonly excluded: ExcludedClients,
     private readonly health: ClientHealth,
     private readonly waits: Waits,
-  ) {
-    this.#excluded = new ExcludedClients(deps);
-  }
+  ) {}
 
   /** Returns the clients without ranks, for a leader that has none. */
   async unrankedClients(datacenter: string, signal: AbortSignal): Promise<readonly RankedClient[]> {
@@ -51,7 +49,7 @@ export class Rebalancer {
       if (candidate.goal.urgency !== "rebalancing") narrowed.push(candidate);
       else if (candidate.choice.stay === undefined) {
         const { group } = candidate.allocation;
-        const excluded = excludedByGroup.get(group) ?? (await this.#excluded.of(job, group));
+        const excluded = excludedByGroup.get(group) ?? (await this.excluded.of(job, group));
         excludedByGroup.set(group, excluded);
         const targets = candidate.choice.targets.filter((id) => !excluded.has(id) && this.mayBeTarget(id));
         if (targets.length > 0) narrowed.push({ ...candidate, choice: { targets } });
@@ -61,7 +59,7 @@ export class Rebalancer {
   }
 
   noteNewTarget(): void {
-    this.#excluded.noteNewTarget();
+    this.excluded.noteNewTarget();
   }
 
   mayBeTarget(clientId: string): boolean {
@@ -92,7 +90,7 @@ export class Rebalancer {
 
   async #surroundings(candidate: Candidate, observed: ObservedJob): Promise<Surroundings> {
     const { delays, clock } = this.deps;
-    const excluded = await this.#excluded.of(observed.job, candidate.allocation.group);
+    const excluded = await this.excluded.of(observed.job, candidate.allocation.group);
     const waits = waitsOfGroup(candidate, this.waits.of(observed.job));
     return { observed, excluded, waits, health: this.health, delays, monoMs: clock.monoMs() };
   }
