@@ -33,6 +33,7 @@ const LAYERS = [
   "features/incidents/",
   "features/federation/",
   "features/bandwidth/",
+  "features/reach/",
   "features/run-records/",
   "features/traffic/",
   "features/signed-series.ts",

@@ -12,6 +12,7 @@ import { createPlacement } from "./features/placement/create.js";
 import { loadPlacementConfig, type PlacementConfig } from "./features/placement/config.js";
 import { createControllerMembership, joinAsViewer } from "./features/placement/leader/controller.js";
 import { createPruning } from "./features/pruning.js";
+import { createReach } from "./features/reach/create.js";
 import { createRunRecords } from "./features/run-records/create.js";
 import { createSteering, type Steering } from "./features/steering/create.js";
 import { createHandshakes } from "./features/steering/hosts/create.js";
@@ -52,6 +53,7 @@ export async function runSidecar(
     ...placement,
     createWatchdog(core),
     createHandshakes(core),
+    createReach(core),
     createRunRecords(core, settings, traffic.totals),
     traffic,
     createBandwidth(core, effectiveSettings, traffic.totals),

@@ -42,6 +42,12 @@ variable "ports" {
   type        = map(number)
 }
 
+variable "has_dynamic_port" {
+  description = "Whether the sidecar gets a dynamic port, which its peers call to test that they reach the client's workloads."
+  type        = bool
+  default     = false
+}
+
 variable "check" {
   description = "The address and the port's name for Nomad's health check."
   type        = object({ address = string, port = string })
@@ -145,6 +151,12 @@ job "hypercore-ibrl" {
         content {
           static = port.value
         }
+      }
+
+      dynamic "port" {
+        for_each = var.has_dynamic_port ? ["reach"] : []
+        labels   = [port.value]
+        content {}
       }
     }
 

@@ -10,6 +10,7 @@ import { MAX_U32, sanitizeText, flag, RecordError } from "../../base/fields.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { hashJob } from "../../beacon/proofs/job-hash.js";
 import { decodeEntries, ShapeError, type SkippedEntry, countInText } from "../json.js";
+import { dynamicPortsOf } from "./dynamic-ports.js";
 import { decodeJobMeta, reservedBandwidthKbit } from "./job-meta.js";
 import { serverContactOf } from "./server-contact.js";
 
@@ -84,10 +85,22 @@ export const aclToken = json.object({
 export const ZONE_ATTRIBUTES = ["platform.aws.placement.availability-zone", "platform.gce.zone", "platform.azure.zone"];
 
 const driverState = json.object({ detected: json.at("Detected", flag), healthy: json.at("Healthy", flag) });
+const nodeAddress = json.object({
+  hostNetwork: json.at("Alias", json.stringOrEmpty),
+  address: json.at("Address", json.stringOrEmpty),
+});
+const firstDefaultAddress = json.mapped(
+  json.arrayOrEmpty(json.property("Addresses", json.arrayOrEmpty(nodeAddress))),
+  (networks) => networks.flat().find(({ hostNetwork }) => hostNetwork === "default")?.address,
+);
 const nomadNode = json.object({
   id: json.at("ID", json.text),
   name: json.at("Name", json.text),
   nodeClass: json.at("NodeClass", json.textOrAbsent),
+  pool: json.at("NodePool", json.textOrAbsent),
+  datacenter: json.at("Datacenter", json.textOrAbsent),
+  /** The address that Nomad gives to new allocations, unless they name a host network. */
+  allocationAddress: json.at("NodeResources.NodeNetworks", firstDefaultAddress),
   /** The status is `ready`, `down`, `initializing` or `disconnected`. */
   status: json.at("Status", json.text),
   drivers: json.at("Drivers", json.mapOf(driverState)),
@@ -396,14 +409,15 @@ const nodeAllocation = json.object({
 export function decodeNodeAllocation(entry: unknown) {
   const { job, meta, ...given } = nodeAllocation.read(entry);
   if (sanitizeText(given.id) !== given.id) throw new RecordError("ID", "is not an allocation ID");
-  const drivers = groupDrivers
-    .read(findTaskGroup(job, given.taskGroup))
-    .map((name) => sanitizeText(name, MAX_DRIVER_NAME_LENGTH));
+  const group = findTaskGroup(job, given.taskGroup);
+  const drivers = groupDrivers.read(group).map((name) => sanitizeText(name, MAX_DRIVER_NAME_LENGTH));
   return {
     /** The drivers of the allocation's tasks, sorted and without duplicates. */
     drivers: [...new Set(drivers)].sort().slice(0, MAX_DRIVERS),
     /** The endpoints are the allocation's host ports. */
     endpoints: decodePorts(entry).map(({ address, port }) => ({ address, port })),
+    /** Empty unless the allocation runs. */
+    dynamicPorts: given.clientStatus === "running" ? allocatedDynamicPorts(entry, group, given.ownAddress) : [],
     jobHash: hashJob(job),
     /** The spawn request, if IBRL placed the job. */
     source: decodeJobMeta(meta)?.source,
@@ -415,6 +429,23 @@ export function decodeNodeAllocation(entry: unknown) {
     taskGroup: sanitizeText(given.taskGroup),
     tasks: sanitizeTaskNames(given.tasks),
   };
+}
+
+/** `inner` is the port inside a bridge network, where the container answers even if the client forwards nothing. */
+function allocatedDynamicPorts(entry: unknown, group: json.JsonObject, ownAddress: string | undefined) {
+  const allocated = decodePorts(entry);
+  return dynamicPortsOf(group).flatMap(({ label, ...traits }) => {
+    const found = allocated.find((one) => one.label === label);
+    if (found === undefined) return [];
+    const { address, port } = found;
+    const to = portNumber.read(sharedPorts.read(entry).find(({ Label }) => Label === label)?.["To"]);
+    return {
+      ...traits,
+      address,
+      port,
+      inner: ownAddress === undefined ? undefined : { address: ownAddress, port: to ?? port },
+    };
+  });
 }
 
 const taskNetwork = json.object({

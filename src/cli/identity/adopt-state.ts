@@ -18,6 +18,7 @@ import { join } from "node:path";
 import { API_TOKEN_FILE } from "../../sidecar/disk/api-token.js";
 import { makeStateDir, readPrivateFile, writeAtomically } from "../../sidecar/disk/atomic-file.js";
 import { BANDWIDTH_FILE } from "../../features/bandwidth/bandwidth-file.js";
+import { REACH_FILE } from "../../features/reach/own-results.js";
 import { DECISION_LIST_FILE } from "../../features/placement/policies/decision-list.js";
 import { NOTICE_FILE } from "../../features/incidents/notify/notice-file.js";
 import { EARLIER_DEFAULTS_FILE } from "../../features/stored-defaults.js";
@@ -52,6 +53,7 @@ const STATE_ENTRIES = [
   PROBE_KEY_FILE,
   OBSERVATION_FILE,
   BANDWIDTH_FILE,
+  REACH_FILE,
   EARLIER_DEFAULTS_FILE,
   HISTORY_FILE,
   UPTIME_FILE,

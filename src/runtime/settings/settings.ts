@@ -147,7 +147,8 @@ export const CORE_SETTINGS = [
     "probe-scans",
     "choice",
     "Whether to scan each link with large packets, other source ports and TCP, and to " +
-      "confirm a suspected fault with up to 10 probes per second. With off, the sidecar neither sends nor accepts scans.",
+      "confirm a suspected fault with up to 10 probes per second. With off, the sidecar neither sends nor accepts scans, " +
+      "nor tests workloads' ports.",
     { default: "on", choices: ["on", "off"] },
   ),
   measuringSetting(

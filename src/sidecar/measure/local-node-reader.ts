@@ -36,12 +36,14 @@ const COORDINATE_TTL_MS = 60_000;
 const QUEUE_SAMPLE_TIMEOUT_MS = 1_000;
 
 /**
- * Measures the values that a feature adds to this node's beacon. `agent` is undefined while Consul does not respond.
+ * Measures the values that a feature adds to this node's beacon. `agent` is undefined while Consul does not respond,
+ * and `client` while Nomad does not.
  */
 export type FeatureReader = (
   agent: AgentSelf | undefined,
   allocations: Reading<readonly NodeAllocation[]>,
   signal: AbortSignal,
+  client?: NomadNode,
 ) => Promise<Partial<Readings>>;
 
 export interface LocalNodeReaderDeps {
@@ -130,7 +132,8 @@ export class LocalNodeReader implements NodeReader {
       priceMicroUsdPerGb: microUsd.value,
       isDefaultPrice: (microUsd.value !== undefined && price.isDefault) || undefined,
     });
-    for (const read of this.deps.extraReaders) Object.assign(readings, await read(self, local.allocations, signal));
+    for (const read of this.deps.extraReaders)
+      Object.assign(readings, await read(self, local.allocations, signal, local.node.value));
     return readings;
   }
 

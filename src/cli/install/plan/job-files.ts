@@ -16,6 +16,7 @@ export type JobFiles = { sidecar: JobFile; controller: JobFile | undefined };
 export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
   const { survey, choices, listeners, controllers, volumeTask } = plan;
   const { pool, datacenters, excluded, priority, state, stagger, sidecarMemoryMb: memory } = choices;
+  const { ports, hasDynamicPort, check } = listeners;
   const file = (role: TokenRole, variables: object): JobFile => {
     const { settings, items } = plan.tasks[role];
     return {
@@ -44,7 +45,15 @@ export function jobFilesOf(plan: Plan, tarballs: readonly Tarball[]): JobFiles {
       ? ["--watch", `--node-pool=${pool}`, ...datacenters.map((name) => `--nomad-datacenter=${name}`)]
       : ["--watch", "--restore-only"];
   return {
-    sidecar: file("sidecar", { state, stagger, memory, max_parallel: plan.maxParallel, ...listeners }),
+    sidecar: file("sidecar", {
+      state,
+      stagger,
+      memory,
+      max_parallel: plan.maxParallel,
+      ports,
+      has_dynamic_port: hasDynamicPort,
+      check,
+    }),
     controller:
       controllers === 0 && volumeTask === "none"
         ? undefined

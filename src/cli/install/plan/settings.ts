@@ -234,13 +234,15 @@ export function portChange(settings: Settings, listener: "grpc" | "http" | "prob
 export interface Listeners {
   /** The ports that the job reserves, by name. */
   ports: Readonly<Record<string, number>>;
+  /** True if the job also has a dynamic port, which the peers call (features/reach/). */
+  hasDynamicPort: boolean;
   /** The address and the port's name for Nomad's health check. */
   check: { address: string; port: string };
 }
 
 export function listenersOf(
   settings: Settings,
-  { grpcBind, httpBind, healthBind, probeBind }: ParsedSettings,
+  { grpcBind, httpBind, healthBind, probeBind, probeScans }: ParsedSettings,
 ): Listeners {
   const ports: Record<string, number> = {
     grpc: grpcBind.port,
@@ -254,7 +256,8 @@ export function listenersOf(
   const interpolated =
     healthBind === undefined ? settings["IBRL_HTTP_BIND_ADDR"]?.match(INTERPOLATION)?.[0] : undefined;
   const address = interpolated ?? (["0.0.0.0", "::", ""].includes(host) ? "127.0.0.1" : host);
-  return { ports, check: { address, port: healthBind === undefined ? "http" : "health" } };
+  const hasDynamicPort = probeScans && probeBind !== null;
+  return { ports, hasDynamicPort, check: { address, port: healthBind === undefined ? "http" : "health" } };
 }
 
 export type ParsedSettings = ReturnType<typeof parseSettings>;

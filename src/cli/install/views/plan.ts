@@ -150,6 +150,7 @@ function sidecarJobContent({ choices, clients: { wanted }, listeners }: Plan): s
   const ports = Object.entries(listeners.ports).map(([name, port]) =>
     name === "probe" ? `${port} (probes)` : `${port}`,
   );
+  if (listeners.hasDynamicPort) ports.push("one dynamic port");
   return (
     `a sidecar with ${choices.sidecarMemoryMb} MB of memory on ${pluralize(wanted.length, "client")} ` +
     `in ${distinct(wanted.map(({ datacenter }) => datacenter))}, ` +

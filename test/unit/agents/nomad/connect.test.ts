@@ -167,6 +167,7 @@ describe("connectNomad", () => {
           drivers: ["docker", "exec"],
           reservedKbit: 0,
           endpoints: [],
+          dynamicPorts: [],
         },
       ],
     });
