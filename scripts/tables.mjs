@@ -137,10 +137,10 @@ function fieldRows(fields, at = "") {
  */
 async function metricTables(before) {
   const { registry } = createMetrics({ defaults: false });
-  const features = readdirSync(join(root, "src/features"), { withFileTypes: true }).filter((entry) =>
-    entry.isDirectory(),
+  const features = readdirSync(join(root, "src/features")).filter((name) =>
+    existsSync(join(root, "src/features", name, "metrics.ts")),
   );
-  for (const { name } of features)
+  for (const name of features)
     for (const [exported, create] of Object.entries(await load(`features/${name}/metrics.js`)))
       if (/^create\w+Metrics$/.test(exported)) create(registry);
   const rows = new Map(
