@@ -5,6 +5,7 @@ import { nodeFaultWords } from "../cli/faults/outages.js";
 import { KINDS } from "../beacon/diagnosis/kinds.js";
 import { portsLabel } from "../beacon/diagnosis/reach/words.js";
 import { percentText } from "../base/text/figure-text.js";
+import { drainStateOf } from "../beacon/diagnosis/summary/watchdog-reports.js";
 import type { ClusterHealth } from "../beacon/diagnosis/verdict.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
 import type { LinkMetric } from "./address/address.js";
@@ -76,7 +77,7 @@ export function hostStateText(
     return [nodeFaultWords(fault).text, fault.what !== "removed"];
   const watched = verdict.watchedHosts?.find(({ node }) => node === name);
   if (watched !== undefined) return [watched.isMeasured ? "watched" : "not measured", false];
-  if (trust === "no-sidecar") return ["no-sidecar", false];
+  if (trust === "no-sidecar") return [drainStateOf(name, verdict) ?? "no-sidecar", false];
   if (alive !== true) return [alive === false ? "down" : "unknown", false];
   return [latencyUs === undefined || verdict.measured === 0 ? "up, not measured" : "good", false];
 }

@@ -249,7 +249,7 @@ describe("on one of three machines that are servers and clients, without ACLs or
       await eventually(async () => {
         const { proof, bad } = await status();
         expect(proof).toContain(
-          `node-3 has no sidecar, because it is ineligible in Nomad. If that is not intended, run \`${command}\`.`,
+          `node-3 has no sidecar, because it is drained and ineligible in Nomad. If that is not intended, run \`${command}\`.`,
         );
         expect(bad).toBe(false);
       }, STATUS_WAIT);

@@ -7,6 +7,7 @@
  * valid for one purpose only.
  */
 import { hash, type KeyObject, sign } from "node:crypto";
+import { formatTimeSpan } from "../../base/text/time-text.js";
 import { ibrl } from "../../proto/messages.js";
 import { decodeBeacon, encodeBeacon } from "./codecs/beacon-codec.js";
 import { decodeState, encodeState } from "./codecs/state-codec.js";
@@ -217,7 +218,9 @@ export function verifyRecord<R extends RecordHeader>(
 /** Returns a rejection if the record has expired, and undefined while it is valid. */
 export function rejectIfExpired({ issuedAtMs, validityMs }: RecordHeader, nowMs: number): Rejection | undefined {
   const ageMs = nowMs - issuedAtMs;
-  return ageMs > validityMs ? reject("expired", `${ageMs} ms old; valid for ${validityMs}`) : undefined;
+  if (ageMs <= validityMs) return undefined;
+  const [age, validity] = [ageMs, validityMs].map((ms) => formatTimeSpan(ms, { isExact: true }));
+  return reject("expired", `${age} old; valid for ${validity}`);
 }
 
 /** Returns a rejection if `next` is older than the stored record, or has the same sequence but other bytes. */

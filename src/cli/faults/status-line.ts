@@ -208,7 +208,8 @@ function statementAtRest(verdict: ClusterHealth, nowMs: number): Statement {
   if (state === "over" && last !== undefined) {
     const statement = statementOnEndedFault(last, nowMs);
     // A client can return from its reboot ineligible, so "nothing to do" would contradict the remark on it.
-    return verdict.ineligibleClients?.some(({ cause }) => cause === "other") ? { ...statement, advice: [] } : statement;
+    const needsPerson = verdict.ineligibleClients?.some(({ cause }) => cause === "other" || cause === "drained");
+    return needsPerson ? { ...statement, advice: [] } : statement;
   }
   if (state === "nothing-measured")
     return hosts === 0 && aside["not-trusted"] > 0
@@ -452,7 +453,7 @@ function ineligibleClientsText(report: NonNullable<ClusterHealth["ineligibleClie
   if (cause === "ibrl") return `${subject}, and IBRL keeps ${it} ineligible in Nomad.`;
   const others = count === 1 ? "" : ` for ${first[0]}, and do the same for the rest`;
   return (
-    `${subject}, because ${itIs} ineligible in Nomad. ` +
+    `${subject}, because ${itIs} ${cause === "drained" ? "drained and " : ""}ineligible in Nomad. ` +
     `If that is not intended, run \`nomad node eligibility -enable ${clientId}\`${others}.`
   );
 }

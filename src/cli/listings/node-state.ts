@@ -4,6 +4,7 @@ import { shortageLabel } from "../../beacon/diagnosis/causes/shortages.js";
 import { endsOf, type LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { portsLabel } from "../../beacon/diagnosis/reach/words.js";
 import type { PresentFault } from "../../beacon/diagnosis/summary/faults.js";
+import { drainStateOf } from "../../beacon/diagnosis/summary/watchdog-reports.js";
 import { type ClusterHealth, type CurrentHealth, currentHealthOf } from "../../beacon/diagnosis/verdict.js";
 import { isCurrent, isRejected, isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { KINDS } from "../../beacon/diagnosis/kinds.js";
@@ -101,14 +102,11 @@ function watchedHostState(node: NodeFacts, { watchedHosts }: CurrentHealth, nowM
 }
 
 /** A dedicated server or an excluded client needs no sidecar. The watchdog names the clients that should have one. */
-function noSidecarState(
-  { view }: NodeFacts,
-  { evictions = [], newClients }: CurrentHealth,
-  nowMs: number,
-): StateText | undefined {
+function noSidecarState({ view }: NodeFacts, verdict: CurrentHealth, nowMs: number): StateText | undefined {
   if (view.trust !== "no-sidecar" || view.fault !== undefined) return undefined;
+  const { evictions = [], newClients } = verdict;
   const needsSidecar = [...evictions, newClients].some((clients) => clients?.first.includes(view.name));
-  return { text: trustText(view, nowMs), tone: needsSidecar ? "wait" : "neutral" };
+  return { text: drainStateOf(view.name, verdict) ?? trustText(view, nowMs), tone: needsSidecar ? "wait" : "neutral" };
 }
 
 function untrustedState({ view, finding, silenced }: NodeFacts, nowMs: number): StateText | undefined {

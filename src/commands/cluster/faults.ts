@@ -23,6 +23,7 @@ import {
   type ListedFault,
   presentIfWorse,
 } from "../../cli/faults/fault-list.js";
+import { withZoneRows } from "../../cli/faults/zone-rows.js";
 import { documentHeader } from "../../cli/faults/outages.js";
 import { EligibilityActions, actionTable } from "../../cli/faults/eligibility-actions.js";
 import { DAY_MS, formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
@@ -240,7 +241,7 @@ function faultTable(
     worst: { isLeftAligned: true, shrinkOrder: 1, cell: worstCell },
     id: { isLeftAligned: true, cell: ({ id }) => id ?? undefined },
   };
-  return renderTableWithNotes(layOutTable(columns, faults, options));
+  return renderTableWithNotes(layOutTable(columns, withZoneRows(faults, incidents, options.verdict), options));
 }
 
 /** The text of an ended fault counts its returns itself. */

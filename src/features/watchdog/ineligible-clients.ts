@@ -82,8 +82,8 @@ export class IneligibleClients {
   }
 }
 
-function causeOf({ id, isDraining }: ClientDetails, { notes }: Ledger): IneligibleCause {
+function causeOf({ id, isDraining, wasDrained }: ClientDetails, { notes }: Ledger): IneligibleCause {
   if (isDraining) return "drain";
   const isHeld = notes.some(({ clientId, phase, isDryRun }) => clientId === id && phase !== "operator" && !isDryRun);
-  return isHeld ? "ibrl" : "other";
+  return isHeld ? "ibrl" : wasDrained ? "drained" : "other";
 }

@@ -11,6 +11,8 @@ export interface ClientDetails {
   isReady: boolean;
   isEligible: boolean;
   isDraining: boolean;
+  /** True if the client's last drain has completed, however long ago. */
+  wasDrained?: boolean;
   datacenter: string;
   pool: string;
   zone: string | undefined;
@@ -78,6 +80,7 @@ const client = json.object({
   ...listedClientFields,
   name: json.at("Name", json.text),
   isDraining: json.at("", isDraining),
+  wasDrained: json.at("LastDrain.Status", json.equals("complete")),
   attributes: json.at("Attributes", stringMap),
   meta: json.at("Meta", stringMap),
   jobAddresses: json.at("NodeResources.NodeNetworks", defaultAddresses),

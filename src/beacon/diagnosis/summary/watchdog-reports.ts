@@ -28,6 +28,15 @@ export interface WatchdogReports {
   notices?: readonly (SignedNotice & { kind: NoticeKind })[];
 }
 
+/** Returns the state of a node without a sidecar, if a drain is why. A report names only its first few clients. */
+export function drainStateOf(
+  node: string,
+  { ineligibleClients = [] }: WatchdogReports,
+): "draining" | "drained" | undefined {
+  const { cause } = ineligibleClients.find(({ first }) => first.includes(node)) ?? {};
+  return cause === "drain" ? "draining" : cause === "drained" ? cause : undefined;
+}
+
 /** Several sidecars report the same. The newest report of a live, trusted node counts. */
 export function watchdogReportsOf(nodes: readonly NodeView[], nowMs: number): WatchdogReports {
   const newestFirst = (field: keyof WatchdogState) =>

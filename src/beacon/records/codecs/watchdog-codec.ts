@@ -66,8 +66,8 @@ export interface LeaderProblem extends RecordOf<typeof leaderProblemFields> {}
 const evictionFields = { job: text, ...namesFields };
 export interface Eviction extends RecordOf<typeof evictionFields> {}
 
-/** The placement leader keeps the client ineligible, Nomad is draining it, or neither. */
-export const INELIGIBLE_CAUSES = ["ibrl", "drain", "other"] as const;
+/** The placement leader keeps the client ineligible, Nomad is draining it or has drained it, or none of these. */
+export const INELIGIBLE_CAUSES = ["ibrl", "drain", "drained", "other"] as const;
 export type IneligibleCause = (typeof INELIGIBLE_CAUSES)[number];
 
 /** `clientId` is the short Nomad ID of the first client. */

@@ -130,6 +130,17 @@ describe("the status line with a watchdog's report", () => {
   });
 
   test.each([
+    ["drain", "draining"],
+    ["drained", "drained"],
+    ["other", "no-sidecar"],
+  ])("gives a client with the cause %s the state %s, and no other node", (cause, text) => {
+    const ineligibleClients = [{ cause, count: 1, first: ["a"], clientId: "5f0c11aa" }];
+    const watcher = fullView({ name: "web-1", view: { state: verifiedState({ node: "web-1", ineligibleClients }) } });
+    const bare = ["a", "b"].map((name) => bareView(name, { trust: "no-sidecar" }));
+    expect(nodeStates([watcher, ...bare], NOW_MS).slice(1)).toMatchObject([{ text }, { text: "no-sidecar" }]);
+  });
+
+  test.each([
     [
       "other",
       ["a"],
@@ -140,6 +151,11 @@ describe("the status line with a watchdog's report", () => {
       ["a", "b"],
       "a and b have no sidecar, because they are ineligible in Nomad. " +
         "If that is not intended, run `nomad node eligibility -enable 5f0c11aa` for a, and do the same for the rest.",
+    ],
+    [
+      "drained",
+      ["a"],
+      "a has no sidecar, because it is drained and ineligible in Nomad. If that is not intended, run `nomad node eligibility -enable 5f0c11aa`.",
     ],
     ["drain", ["a"], "a has no sidecar, because Nomad is draining it."],
     ["ibrl", ["a", "b"], "a and b have no sidecar, and IBRL keeps them ineligible in Nomad."],

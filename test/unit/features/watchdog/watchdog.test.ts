@@ -364,6 +364,14 @@ describe("Watchdog", () => {
       expect((await runFor(30)).ineligibleClients).toMatchObject([{ cause, first: ["a"] }]);
     });
 
+    test("tells a drained client from one that is only ineligible", async () => {
+      const { runFor } = await withLostSidecars({ a: {}, b: { wasDrained: true } });
+      expect((await runFor(30)).ineligibleClients).toMatchObject([
+        { cause: "other", first: ["a"] },
+        { cause: "drained", first: ["b"] },
+      ]);
+    });
+
     test("leaves out one that is down, outside the install, or has never had a sidecar", async () => {
       const { addClient, runFor } = await withLostSidecars({
         excluded: {},
