@@ -101,15 +101,15 @@ export default class ClusterExplain extends PlainCommand {
       throw new UsageError(
         [`${notPlaced ?? `Cannot explain ${JSON.stringify(name)}`}.`, job, note ?? []].flat().join("\n"),
       );
-    const read = job ? { jobs: [job], warnings: [] } : await listRankedJobs(from, namespace);
+    const read = job ? { jobs: [job], warnings: [], loadNote: undefined } : await listRankedJobs(from, namespace);
     const { jobs, warnings: ofCluster } = await explainJobs(read.jobs, context);
     const warnings = [...read.warnings, ...ofCluster];
     for (const warning of warnings) printWarning(warning);
     if (note !== undefined) printNote(note.split("\n").map(printable).join("\n"));
     const options = stdoutTableOptions();
     const [named] = job ? jobs : [];
-    this.log(named ? jobExplanationText(named, options) : jobOverviewText(jobs, options));
-    const document = named ? jobDocument(named) : { jobs: jobs.map(jobDocument) };
+    this.log(named ? jobExplanationText(named, options) : jobOverviewText(jobs, options, read.loadNote));
+    const document = named ? jobDocument(named) : { jobs: jobs.map(jobDocument), loadNote: read.loadNote ?? null };
     return { schemaVersion: 1, ...document, warnings: warnings.concat(note ?? []) };
   }
 

@@ -69,13 +69,13 @@ const COLUMNS: Columns<Row> = {
 };
 
 /** These waits can last until a person acts. */
-const LASTING_WAITS = ["unhealthy", "no-near-client", "unranked-node"];
+const LASTING_WAITS = ["unhealthy", "no-near-client", "failed-starts", "unranked-node"];
 
 const NO_JOBS = "Nomad has no service job. With ACLs, it shows only the jobs that NOMAD_TOKEN may read.";
 /** Matches a name such as eu-west-1a or zone-b, without its last letter. */
 const ZONE_STEM = /^.*[\d-](?=[a-z]$)/;
 
-export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions): string {
+export function jobOverviewText(jobs: readonly JobExplanation[], options: TableOptions, loadNote?: string): string {
   const all = rowsOf(jobs);
   if (all.length === 0) return NO_JOBS;
   const rows = all.filter(isListed).sort((a, b) => urgencyOfRow(a) - urgencyOfRow(b));
@@ -86,6 +86,7 @@ export function jobOverviewText(jobs: readonly JobExplanation[], options: TableO
     [...new Set(rows.flatMap(({ group }) => group.pauses))],
     ...remedyParagraphs(rows),
     outdatedBlocksAdvice(rows).map(({ labels, reason }) => `${someNames(labels)}: ${reason}`),
+    loadNote === undefined ? [] : [loadNote],
     [
       singles === 0 ? [] : `Not listed: ${singles} ${singles === 1 ? "group" : "groups"} with a count of 1 or 0.`,
       `\`hypercore cluster explain JOB\` has the details${warned.length === 0 ? "" : `, and warnings for ${labelsText(warned)}`}.`,

@@ -17,6 +17,7 @@ import { CommandError } from "../../command/command-error.js";
 import { UsageError } from "../../command/failure.js";
 import type { PlacementSource } from "../../sources/placement-source.js";
 import { nomadAdvice } from "../policies/nomad-advice.js";
+import { readEmptyClientsNote } from "./empty-clients.js";
 import { NEEDED_ACCESS } from "./explain-access.js";
 import { readServiceJobs } from "./service-jobs.js";
 
@@ -142,7 +143,8 @@ export async function listRankedJobs(source: JobSource, namespace?: string) {
       await forEachConcurrently([...jobs.entries()], MAX_CONCURRENT_READS, async ([index, job]) => {
         jobs[index] = await withChecksFromSidecar(job, endpoint.options);
       });
-    return { jobs, warnings };
+    const loadNote = namespace === undefined ? await readEmptyClientsNote(nomad, jobs) : undefined;
+    return { jobs, warnings, loadNote };
   } catch (error) {
     if (!(error instanceof NomadError)) throw error;
     const advice = nomadAdvice(error, "this permission");

@@ -38,6 +38,7 @@ import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-no
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 import { rowOf } from "./row/group-row.js";
 import type { GroupRow, Reason } from "./row/row.js";
+import { controllersFix } from "./warnings/controllers.js";
 import type { KeyWarning } from "./warnings/key-warnings.js";
 
 /** The JSON of `cluster explain` for a job. A group has one entry for each policy that it names. */
@@ -144,6 +145,8 @@ export interface ExplanationInputs extends FixContext, FollowingInputs {
   warned: ReadonlyMap<string, string>;
   /** For each client that has rank 5 because of failed starts, the map has the job that failed there. */
   failedJobs: ReadonlyMap<string, string>;
+  /** The allocation of the controller that leads. */
+  leaderAllocationId?: string | undefined;
   /** The leader keeps the ranks of these policies up to date. */
   currentPolicies: readonly string[];
 }
@@ -214,7 +217,8 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
   const evening = all.stays.find(
     (one) => isRebalancing(one.goal) && group.copies.some(({ id }) => id === one.allocationId),
   );
-  const gathered = gatheringNote(ranking, gathering) ?? null;
+  const ofControllers = controllersFix(job, group, inputs.leaderAllocationId);
+  const gathered = ofControllers ?? gatheringNote(ranking, gathering) ?? null;
   // A gathered group that has not opted in gets one fix.
   const note = (gathered && !mode ? undefined : rebalancingNote(ranking, evening?.reason)) ?? null;
   // Another warning has the commands for a group with several policies.
@@ -244,7 +248,9 @@ function explainGroup(ranking: GroupRanking, all: ExplanationInputs): GroupExpla
     rebalances: mode ?? null,
     asksToRebalance: mode !== undefined && hasKey === true,
     isUneven: uneven !== undefined,
-    reasonToStayUneven: (uneven && reasonToStayUneven(group)) ?? null,
+    reasonToStayUneven: ofControllers
+      ? { code: "ibrl-job", text: ofControllers }
+      : ((uneven && reasonToStayUneven(group)) ?? null),
     rebalancingNote: note,
     crowdingNote: group.balance === "crowded" ? note : null,
     blocks,

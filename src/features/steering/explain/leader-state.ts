@@ -29,6 +29,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
     moves: ledger?.moves ?? [],
     repairs: ledger?.repairs?.filter(({ holds }) => holds !== "none") ?? [],
     isLeaderless: lock === undefined,
+    leaderAllocationId: parseLeaderReport(lock?.value).allocationId,
     isEligibilityOn: lock !== undefined && parseLeaderLock(lock.value)?.mode === "on",
     pauses: pauseTexts(documents, ledger, nowMs),
     namespaces: lock && (isRanked || policies.length === 0) ? parseLeaderReport(lock?.value).namespaces : undefined,

@@ -30,7 +30,7 @@ const MIN_FAILURES = 2;
 const FAILURE_WINDOW_MS = 600_000;
 export const MARK_TTL_MS = 3_600_000;
 /** IBRL's own job fails on each client that has not received the program yet. */
-const CONTROLLER_JOB = "hypercore-ibrl-controller";
+export const CONTROLLER_JOB = "hypercore-ibrl-controller";
 
 export class FailingClients {
   readonly #marks = new Map<string, Mark>();

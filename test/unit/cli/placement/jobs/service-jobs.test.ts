@@ -2,7 +2,10 @@ import { NomadError, type SendNomadCall } from "../../../../../src/agents/nomad/
 import { steeringCalls } from "../../../../../src/agents/nomad/steering/calls.js";
 import { NO_SELECTION, type Selection } from "../../../../../src/agents/nomad/steering/selection.js";
 import { userJobCalls } from "../../../../../src/agents/nomad/user-jobs.js";
+import { explainJobs } from "../../../../../src/cli/placement/jobs/explain-jobs.js";
+import { jobOverviewText } from "../../../../../src/cli/placement/jobs/job-overview.js";
 import { readServiceJobs } from "../../../../../src/cli/placement/jobs/service-jobs.js";
+import { leaderLockKey } from "../../../../../src/features/placement/leader/leader-lock.js";
 import { clusterFactsOf } from "../../../../../src/features/steering/explain/job-reader.js";
 import { rankAffinities } from "../../../../../src/features/steering/ranks/blocks.js";
 import { EligibilityModel } from "../../../../harness/eligibility-model.js";
@@ -35,12 +38,22 @@ function pair(ID: string, fields: object = {}, group: object = {}) {
 
 function scriptedNomad(
   jobs: readonly ReturnType<typeof pair>[],
-  { refused = [], deploying = [] }: { refused?: string[]; deploying?: string[] } = {},
+  {
+    refused = [],
+    deploying = [],
+    shortIds = false,
+  }: { refused?: string[]; deploying?: string[]; shortIds?: boolean } = {},
 ) {
   const paths: string[] = [];
   const running = { TaskGroup: "web", JobVersion: 0, ClientStatus: "running", DesiredStatus: "run", Namespace: "shop" };
   const allocations = jobs.flatMap(({ ID: JobID }) =>
-    [0, 1].map((i) => ({ ID: `${JobID}-${i}`, Name: `${JobID}.web[${i}]`, JobID, NodeID: `client-${i}`, ...running })),
+    [0, 1].map((i) => ({
+      ID: `${shortIds ? "alloc" : JobID}-${i}`,
+      Name: `${JobID}.web[${i}]`,
+      JobID,
+      NodeID: `client-${i}`,
+      ...running,
+    })),
   );
   const respond = (path: string, filter = "") => {
     const [, , kind, id = "", part] = path.split("/");
@@ -65,6 +78,28 @@ function scriptedNomad(
   };
   return { paths, read };
 }
+
+describe("the controllers in one zone", () => {
+  async function overviewUnder(allocationId: string | undefined) {
+    const { jobs } = await scriptedNomad([pair("hypercore-ibrl-controller")], { shortIds: true }).read();
+    const lock = { name: leaderLockKey("dc1"), value: Buffer.from(JSON.stringify({ node: "x", allocationId })) };
+    const context = { source: undefined, nodes: [], documents: [lock], sourceArguments: [] };
+    return jobOverviewText((await explainJobs(jobs, context)).jobs, { columns: Infinity, color: false });
+  }
+
+  test.each([
+    ["alloc-0", "alloc-1"],
+    ["alloc-1", "alloc-0"],
+  ])("get the command that spares the leader %s", async (leader, waiting) => {
+    expect(await overviewUnder(leader)).toContain(
+      `Both controllers run in zone-a, and would fail with that zone. Stop the waiting one with \`nomad alloc stop -namespace=shop ${waiting}\`.`,
+    );
+  });
+
+  test("get no allocation's ID while the leader is unknown", async () => {
+    expect(await overviewUnder(undefined)).toContain("`hypercore cluster leader` names the one that leads.");
+  });
+});
 
 describe("readServiceJobs", () => {
   test("makes one request for each job and each client, besides four lists", async () => {
