@@ -3,6 +3,7 @@ import { batch, computed, signal } from "@preact/signals";
 import type { Finding } from "../beacon/diagnosis/findings.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import { type EndedFault, isBadFault } from "../beacon/diagnosis/summary/faults.js";
+import type { PauseStatus } from "../beacon/diagnosis/summary/pause-status.js";
 import type { Incident } from "../beacon/incidents/incident.js";
 import { withIncidentTimes } from "../cli/faults/fault-list.js";
 import { sharedNamePrefix } from "./map/matrix-bands.js";
@@ -11,10 +12,15 @@ import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.j
 const streamedState = signal<PageState | undefined>(undefined);
 /** The stored incidents, which incidents.ts reads. */
 export const incidents = signal<readonly Incident[]>([]);
+/** The pause as the tab "Placement" reads it from Consul while it is open. The nodes sign its end about ten seconds later. */
+export const storedPause = signal<{ pause: PauseStatus | undefined } | undefined>(undefined);
 /** Its faults have the times of their incidents, so that the status line, the map and the charts agree with the list. */
 export const cluster = computed((): PageState | undefined => {
   const state = streamedState.value;
-  return state && { ...state, verdict: withIncidentTimes(state.verdict, incidents.value) };
+  if (state === undefined) return undefined;
+  const { pause, ...verdict } = withIncidentTimes(state.verdict, incidents.value);
+  const hasEnded = storedPause.value !== undefined && storedPause.value.pause === undefined;
+  return { ...state, verdict: pause === undefined || hasEnded ? verdict : { ...verdict, pause } };
 });
 /** Two times by the browser's clock: when the last state arrived, and the latest one-second tick. */
 const stateReceivedAtMs = signal(Date.now());

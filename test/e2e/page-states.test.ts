@@ -214,6 +214,28 @@ test("web UI: the address keeps the workloads' filter, which finds what `cluster
   });
 }, 120_000);
 
+test("web UI: the workloads' filter takes the names of Nomad and the IDs of spawn, but no hidden part of an ID", async () => {
+  const jobs = ["api", "shop", "ibrl-82dbe9c695dc6b8d1b11", "db"];
+  const stateOf = (host: number) => {
+    const spawned = host === 3 && { source: { name: "video", imageRef: "video:1" } };
+    const id = `${workload(host).id.slice(0, -2)}db`;
+    return { workloads: [{ ...workload(host), id, job: jobs[host - 1] ?? "", taskGroup: "web", ...spawned }] };
+  };
+  await withPage({ hosts: 4, stateOf }, async (page) => {
+    await page.getByRole("tab", { name: "Workloads 4" }).click();
+    for (const [filter, name] of [
+      ["api.web", "api/web"],
+      ["default/shop", "shop/web"],
+      ["ibrl-82dbe9c695dc6b8d1b11", "video"],
+      ["db", "db/web"],
+    ] as const) {
+      await page.getByLabel("Filter workloads").fill(filter);
+      await eventually(async () => expect(await page.locator(".works td:first-child").allInnerTexts()).toEqual([name]));
+    }
+    await savePicture(page, "workloads-ids");
+  });
+}, 120_000);
+
 test("web UI: Escape closes a fault's panel, Back returns the focus to the map, and the map leaves Alt+Left alone", async () => {
   await withPage({ hosts: 5, faultOf: ofHost(3, LOSSY) }, async (page, { url }) => {
     await page.goto(`${url}#fault=interruption,${SINCE_MS + 4_000},node-1,node-3`);
@@ -866,6 +888,40 @@ describe("web UI, tab Placement", () => {
         await savePicture(page, "placement-needs-a-person-phone");
       },
     );
+  }, 120_000);
+
+  test("keeps last night's moves, with their date, while there is no leader and Nomad cannot be read", async () => {
+    const atMs = NOW_MS - (NOW_MS % 86_400_000) - 60_000;
+    const move = { ...actionOf(firstMove(api), false), atMs, goal: "near", destination: "node-4" };
+    const moved = { from: "rds-orders", node: "rds-orders", fromZone: "zone-a", toZone: "zone-b", place: "in zone-b" };
+    const times = { sinceMs: atMs - 1, movedAtMs: atMs - 1, count: 1 };
+    const outcome = { atMs, lines: ["1 of 2 jobs followed within 2 min."] };
+    const behind = { count: 1, first: ["shop/cart"] };
+    const failovers = [{ selector: "orders", policies: [], movers: [], ...moved, ...times, behind, outcome }];
+    const ledger = { actions: [{ ...move, outcome: "done" as const }] };
+    await withPage(inTwoZones({ ledger, failovers, isLeaderless: true, refused: /./ }), async (page, { url }) => {
+      await page.goto(`${url}#placement=near-db`);
+      await heading(page, "There is no placement leader. The jobs cannot be read.");
+      await page.getByText(/^Without a leader/).waitFor();
+      expect(await page.locator(".moves tbody tr").allInnerTexts()).toEqual([
+        expect.stringMatching(/^\d{4}-\d\d-\d\d 23:59:00\sapi\snode-1\snode-4\s.*done$/),
+        expect.stringMatching(/\sorders\szone-a\szone-b\sfailover\s.* shop\/cart did not follow\.$/),
+      ]);
+      await page.setViewportSize({ width: 1_280, height: 1_400 });
+      await savePicture(page, "placement-no-leader");
+      await expectAccessible(page);
+    });
+  }, 120_000);
+
+  test("takes an ended pause out of the status line, and blames no failover that is long past", async () => {
+    const stateOf = () => ({ pause: { untilMs: NOW_MS + 3_600_000, isConfirmed: true } });
+    await withPage({ ...inTwoZones({ jobs: [api], ranks: [1, 1, 5, 5] }), stateOf }, async (page) => {
+      const paused = page.getByText(/Moves are paused until/);
+      await paused.waitFor();
+      await openTab(page);
+      await page.getByText("No node near the database has the best rank.", { exact: true }).waitFor();
+      await paused.waitFor({ state: "detached" });
+    });
   }, 120_000);
 
   test("puts the blocked jobs of 200 first, filters all its parts, and is linked from the tab Faults", async () => {

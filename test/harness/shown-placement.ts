@@ -55,11 +55,13 @@ export interface ShownPlacement {
   pausedUntilMs?: number;
   pauses?: readonly { sinceMs: number; untilMs: number; endedAtMs?: number }[];
   hostWithoutNomad?: number;
+  /** True if no leader holds the lock. */
+  isLeaderless?: boolean;
   /** The paths for which Nomad refuses the token. */
   refused?: RegExp;
 }
 
-const clientId = (host: number) => `c${workload(host).id.slice(1)}`;
+export const clientId = (host: number) => `c${workload(host).id.slice(1)}`;
 /** Both numbers count from 0. */
 export const allocationId = (job: number, allocation: number) => workload(job * 1_000 + allocation).id;
 
@@ -169,5 +171,7 @@ function leaderDocuments(placement: ShownPlacement) {
     [pauseHistoryKey("dc1")]: JSON.stringify({ pauses }),
     [ledgerKey("dc1")]: encodeLedger({ notes: [], moves: [], actions: [], ...ledger }),
     [pauseKey("dc1")]: JSON.stringify({ v: 1, untilMs: pausedUntilMs }),
-  }).map(([name, text]) => ({ name, value: Buffer.from(text) }));
+  }).flatMap(([name, text]) =>
+    placement.isLeaderless && name === leaderLockKey("dc1") ? [] : { name, value: Buffer.from(text) },
+  );
 }

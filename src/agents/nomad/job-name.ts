@@ -10,6 +10,12 @@ export function jobKey({ namespace, jobId }: JobName): string {
   return JSON.stringify([namespace, jobId]);
 }
 
+/** Undoes jobKey(). Any other text counts as a job's ID in the default namespace. */
+export function parseJobKey(key: string): JobName {
+  const [namespace = "default", jobId = key] = json.lenient(json.jsonString(json.array(json.text))).read(key) ?? [];
+  return { namespace, jobId };
+}
+
 export function toJobName({ namespace, jobId }: JobName): JobName {
   return { namespace, jobId };
 }

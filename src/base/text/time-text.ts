@@ -13,6 +13,11 @@ export function formatUtcTime(atMs: number, nowMs: number): string {
   return `${nowMs - atMs >= DAY_MS ? `${time.slice(0, 10)} ` : ""}${time.slice(11, 19)}`;
 }
 
+/** Includes the date unless the time is on the same day as `otherMs`. */
+export function formatDatedUtcTime(atMs: number, otherMs: number): string {
+  return formatUtcTime(atMs, Math.floor(atMs / DAY_MS) === Math.floor(otherMs / DAY_MS) ? atMs : Infinity);
+}
+
 const DURATION_UNITS: readonly (readonly [unit: string, ms: number])[] = [
   ["d", DAY_MS],
   ["h", HOUR_MS],

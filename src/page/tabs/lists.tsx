@@ -14,13 +14,13 @@ export function usePages<Row>(all: readonly Row[], firstRows = ROWS_PER_PAGE) {
   return { rows: all.slice(0, maxRows), more };
 }
 
-/** Returns true if each word of the filter is in one of the texts. */
-export function matches(filter: string, texts: readonly (string | undefined)[]): boolean {
+/** Returns true if each word of the filter is in one of the `texts` that a row shows, or begins one of its hidden `ids`. */
+export function matches(filter: string, texts: readonly (string | undefined)[], ids: readonly string[] = []): boolean {
   const text = texts.join(" ").toLowerCase();
   return filter
     .toLowerCase()
     .split(/\s+/)
-    .every((word) => text.includes(word));
+    .every((word) => text.includes(word) || ids.some((id) => id.toLowerCase().startsWith(word)));
 }
 
 /** `text` is usually a signal. */

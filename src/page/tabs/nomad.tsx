@@ -1,6 +1,6 @@
 /** Shows what the placement leader does in Nomad: the nodes that it holds, its refusals, and its actions besides moves. */
 import type { IncidentAction } from "../../beacon/incidents/incident.js";
-import { formatUtcTime } from "../../base/text/time-text.js";
+import { formatDatedUtcTime } from "../../base/text/time-text.js";
 import { actionText, leaderClause, nomadStatusLines } from "../../cli/faults/nomad-status.js";
 import type { NomadStatus } from "../../features/steering/eligibility/nomad-status-fields.js";
 import { Outdated } from "../outdated.js";
@@ -58,7 +58,7 @@ export function ActionList({ actions }: { actions: readonly IncidentAction[] }) 
     <ul class="actions">
       {actions.map((action) => (
         <li key={`${action.atMs} ${action.node} ${action.what} ${action.reason}`}>
-          {formatUtcTime(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
+          {formatDatedUtcTime(action.atMs, nowMs)} UTC, {action.node}: {actionText(action)}.{" "}
           <span class="quiet">{action.reason}</span>
         </li>
       ))}

@@ -62,7 +62,7 @@ export function workloadCount(): number | undefined {
 export function Workloads() {
   const all = listedWorkloads();
   const found = all
-    .filter((work) => matches(filter.value, [work.name, work.namespace, work.id, work.node, statusText(work)]))
+    .filter((work) => matches(filter.value, [work.name, shortId(work), work.node, statusText(work)], idsOf(work)))
     .sort((a, b) => compareNames(a.name, b.name) || compareNames(a.node, b.node));
   const { rows, more } = usePages(found);
   const hidden = cluster.value?.jobsHidden;
@@ -100,7 +100,7 @@ export function Workloads() {
             {rows.map((work) => (
               <tr key={work.id}>
                 <td>{work.name}</td>
-                <td>{work.id.slice(0, SHORT_ID_CHARS)}</td>
+                <td>{shortId(work)}</td>
                 <td>{work.node}</td>
                 <td>
                   <Status {...work} />
@@ -126,6 +126,15 @@ export function Workloads() {
 }
 
 type PlacedWorkload = NonNullable<PageNode["workloads"]>[number] & Pick<PageNode, "isCurrent"> & { node: string };
+
+function shortId({ id }: PlacedWorkload): string {
+  return id.slice(0, SHORT_ID_CHARS);
+}
+
+/** Returns the forms in which Nomad, the messages and the other tabs name the workload. A spawned one's ID is that of its job. */
+function idsOf({ id, namespace, job, taskGroup, name }: PlacedWorkload): string[] {
+  return [id, `${job}.${taskGroup}`, `${namespace}/${job}.${taskGroup}`, `${namespace}/${name}`];
+}
 
 function statusText({ status, isCurrent }: PlacedWorkload): string {
   return isCurrent ? status : `was ${status}, but its node does not answer`;

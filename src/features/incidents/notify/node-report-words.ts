@@ -6,6 +6,7 @@ import { listText, someNames } from "../../../base/text/figure-text.js";
 import { formatTimeSpan } from "../../../base/text/time-text.js";
 import type { Incident } from "../../../beacon/incidents/incident.js";
 import type { NodeReport, StayingJob } from "../../steering/notices/stored-node-reports.js";
+import { withRealNames } from "../../steering/explain/row/real-names.js";
 import type { LedgerAction } from "../../steering/ledger.js";
 import { jobText } from "../../steering/moves/move-step.js";
 import { stayText } from "../../steering/moves/stay-reason.js";
@@ -113,7 +114,7 @@ function stayingText(job: StayingJob, nowMs: number): string {
   const { stay, verdict = "" } = job;
   if (stay === undefined) return VERDICT_TEXTS.get(verdict) ?? skipText(verdict, job) ?? SEE_EXPLAIN;
   try {
-    return stayText(stay, nowMs);
+    return withRealNames(stayText(stay, nowMs), job);
   } catch {
     // A leader of another release can store another code, or other details.
     return SEE_EXPLAIN;

@@ -4,7 +4,7 @@
  */
 import type { ConsulApi } from "../../../agents/consul/api.js";
 import * as json from "../../../base/json/json-fields.js";
-import { formatUtcTime } from "../../../base/text/time-text.js";
+import { formatDatedUtcTime } from "../../../base/text/time-text.js";
 import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { LEDGERS_PREFIX } from "./ledger-key.js";
@@ -37,15 +37,17 @@ function parsePauses(value: Uint8Array | undefined): PastPause[] {
 /** Takes the result of `StoredRecords.eligibility()`. The oldest event comes first. */
 export function pauseEventsIn(documents: readonly { name: string; value: Uint8Array }[]): PauseEvent[] {
   const pauses = parsePauses(documents.find(({ name }) => isPauseHistoryKey(name))?.value);
-  return pauses.flatMap(({ sinceMs, untilMs, endedAtMs }): PauseEvent[] => {
-    // The time has its date if the pause lasts for a day or more.
-    const until = formatUtcTime(untilMs, 2 * untilMs - sinceMs);
+  const isReplaced = (pause: PastPause | undefined, next: PastPause | undefined) =>
+    pause !== undefined && next !== undefined && pause.endedAtMs === next.sinceMs && next.sinceMs < pause.untilMs;
+  return pauses.flatMap((pause, index): PauseEvent[] => {
+    const { sinceMs, untilMs, endedAtMs } = pause;
+    const deed = isReplaced(pauses[index - 1], pause) ? "changed the pause, to last" : "paused all moves";
     const start = {
       atMs: sinceMs,
       what: "paused",
-      reason: `An operator paused all moves until ${until} UTC.`,
+      reason: `An operator ${deed} until ${formatDatedUtcTime(untilMs, sinceMs)} UTC.`,
     } as const;
-    if (endedAtMs === undefined) return [start];
+    if (endedAtMs === undefined || isReplaced(pause, pauses[index + 1])) return [start];
     const reason = endedAtMs < untilMs ? "An operator ended the pause." : "The pause expired.";
     return [start, { atMs: endedAtMs, what: "resumed", reason }];
   });
@@ -77,12 +79,11 @@ export class PauseHistory {
   }
 }
 
-/** A pause that replaces a running one only changes its end. */
+/** A pause that replaces a running one begins at the moment at which that one ends. */
 function withPause(before: readonly PastPause[], untilMs: number | undefined, nowMs: number): PastPause[] {
   const all = before.map((one) => {
     if (one.endedAtMs !== undefined) return one;
-    const hasEnded = untilMs === undefined || one.untilMs <= nowMs;
-    return hasEnded ? { ...one, endedAtMs: Math.min(nowMs, one.untilMs) } : { ...one, untilMs };
+    return one.untilMs === untilMs ? one : { ...one, endedAtMs: Math.min(nowMs, one.untilMs) };
   });
   const isNew = untilMs !== undefined && all.every(({ endedAtMs }) => endedAtMs !== undefined);
   return isNew ? [...all, { sinceMs: nowMs, untilMs }] : all;

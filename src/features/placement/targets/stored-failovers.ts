@@ -24,15 +24,25 @@ const failover = json.object({
   /** The host that the target left. For a DNS name it is a zone, and `to` has the new one. */
   from: json.optional(json.text),
   to: json.optional(json.text),
+  /** The zones of the two hosts, as far as they are known. */
+  fromZone: json.optional(json.text),
+  toZone: json.optional(json.text),
   /**
    * The jobs that have had to move, by jobKey(), until the outcome is final. `places` is a hash of a job's clients until
-   * those change, and `doneAtMs` is absent while the job is behind.
+   * those change, and `doneAtMs` is absent while the job is behind. `hasFailed` is true once a replacement has failed.
    */
   movers: json.arrayOrEmpty(
-    json.object({ key: json.text, places: json.optional(json.text), doneAtMs: json.optional(json.time) }),
+    json.object({
+      key: json.text,
+      places: json.optional(json.text),
+      doneAtMs: json.optional(json.time),
+      hasFailed: json.optional(json.boolean),
+    }),
   ),
   /** The number of jobs that needed no move. */
   unmoved: json.optional(json.count),
+  /** The first jobs that had not followed at the time of the outcome, and the number of all. */
+  behind: json.optional(json.object({ count: json.count, first: json.array(json.text) })),
   /** True if a job had to wait for the end of a pause. */
   wasPaused: json.optional(json.boolean),
   /**
@@ -64,7 +74,10 @@ export async function readFailovers(consul: Pick<ConsulApi, "kvGet">, datacenter
 }
 
 /** A service that Nomad has rescheduled moves too, so the first line does not speak of a failover. */
-export function failoverLines({ selector, count, from, place, outcome }: Failover): [string, ...string[]] {
+export function failoverLines(moved: Failover): [string, ...string[]] {
+  const { selector, count, node, place, outcome } = moved;
+  // A managed database keeps its host's name in another zone.
+  const from = moved.from === node ? moved.fromZone : moved.from;
   const times = count > 1 ? ` ${count} times` : "";
   const origin = from === undefined ? "" : `${count > 1 ? ", last" : ""} from ${from}`;
   const details = outcome?.interim === undefined ? (outcome?.lines ?? []) : [outcome.interim];

@@ -1,7 +1,8 @@
 /** Keeps the tally of the jobs that follow a failover, and puts it into words. It does no I/O. */
-import { jobKey } from "../../../agents/nomad/job-name.js";
+import { jobKey, parseJobKey } from "../../../agents/nomad/job-name.js";
 import { shortenOutsideCommands } from "../../../base/text/shell-word.js";
 import { formatTimeSpan } from "../../../base/text/time-text.js";
+import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import type { Failover } from "../../placement/targets/stored-failovers.js";
 import { jobText } from "../moves/move-step.js";
 import type { JobProgress } from "./follow-progress.js";
@@ -24,21 +25,35 @@ export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], 
     const key = jobKey(job);
     const known = byKey.get(key);
     const hasStayed = known === undefined || known.places === job.places;
-    if (job.state !== "placed") byKey.set(key, hasStayed ? { key, places: job.places } : { key });
-    else if (hasStayed) byKey.delete(key);
-    else byKey.set(key, { key, doneAtMs: known.doneAtMs ?? nowMs });
+    const mover = { key, ...((job.hasFailed ?? known?.hasFailed) && { hasFailed: true }) };
+    if (job.state !== "placed") byKey.set(key, hasStayed ? { ...mover, places: job.places } : mover);
+    else if (hasStayed && !mover.hasFailed) byKey.delete(key);
+    else byKey.set(key, { ...mover, doneAtMs: known?.doneAtMs ?? nowMs });
   }
   return [...byKey.values()];
+}
+
+/** The names outlast the `movers`, which are deleted once the outcome is final. */
+export function withNamesBehind({ behind: _, ...failover }: Failover): Failover {
+  const behind = namesOf(failover.movers.filter(isBehind));
+  return behind.count === 0 ? failover : { ...failover, behind };
+}
+
+function namesOf(movers: Failover["movers"]) {
+  return { count: movers.length, first: movers.slice(0, MAX_NAMED_JOBS).map(({ key }) => jobText(parseJobKey(key))) };
 }
 
 /** Returns the outcome's first line, which quotes no job file. `deadline` is a phrase such as `before the next failover`. */
 export function summaryOf({ movers, unmoved = 0, wasPaused, movedAtMs, count }: Failover, deadline?: string): string {
   if (movers.length === 0) return "No job needed to move.";
-  const times = movers.flatMap(({ doneAtMs }) => doneAtMs ?? []);
+  const times = movers.flatMap(({ doneAtMs, hasFailed }) => (hasFailed ? [] : (doneAtMs ?? [])));
+  // A person or Nomad has brought such a job to its place, and not IBRL's move.
+  const repaired = namesOf(movers.filter((one) => one.hasFailed && !isBehind(one)));
   const took = formatTimeSpan(Math.ceil((Math.max(...times) - movedAtMs) / 1_000) * 1_000);
   const when = deadline ?? (times.length > 0 && `within ${took}${count > 1 ? " of the last move" : ""}`);
   return [
     `${times.length} of ${movers.length} ${movers.length === 1 ? "job" : "jobs"} followed${when ? ` ${when}` : ""}.`,
+    ...(repaired.count > 0 ? [`${firstNamesText(repaired)} arrived only after a failed move.`] : []),
     ...(unmoved > 0 ? [`${unmoved} more needed no move.`] : []),
     ...(wasPaused ? ["A pause held up the moves."] : []),
   ].join(" ");

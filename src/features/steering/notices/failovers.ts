@@ -13,7 +13,7 @@ import { type Failover, failoversKey, readFailovers } from "../../placement/targ
 import { readLedger } from "../ledger.js";
 import { nameOf } from "../planner/jobs/movable-groups.js";
 import type { RankStatus } from "../ranks/rank-status.js";
-import { isBehind, moversAfter, outcomeLines, summaryOf } from "./failover-outcome.js";
+import { isBehind, moversAfter, outcomeLines, summaryOf, withNamesBehind } from "./failover-outcome.js";
 import { type FollowProgressDeps, type JobProgress, readFollowProgress } from "./follow-progress.js";
 
 /** A failover gets its outcome by then, even if jobs are still moving. */
@@ -101,7 +101,9 @@ export class Failovers {
       movers: [],
       // A DNS name has no host, so its zones tell its places apart.
       ...omitUndefined(
-        isDnsName(selector) ? { from: from?.zone, to: place.zone } : { from: from && this.#nodeName(from.node) },
+        isDnsName(selector)
+          ? { from: from?.zone, to: place.zone }
+          : { from: from && this.#nodeName(from.node), fromZone: from?.zone, toZone: place.zone },
       ),
     };
     return [...all.map((one) => (one === last ? overtaken(one, atMs) : one)), next];
@@ -181,7 +183,7 @@ function isAtRest({ state }: JobProgress): boolean {
 /** The jobs stay in the entry only while it can need a correction. */
 function withOutcome(failover: Failover, outcome: NonNullable<Failover["outcome"]>): Failover {
   const isFinal = !failover.movers.some(isBehind) && outcome.lines[0] !== UNKNOWN;
-  return { ...failover, ...(isFinal && { movers: [] }), outcome };
+  return { ...withNamesBehind(failover), ...(isFinal && { movers: [] }), outcome };
 }
 
 /** Ends an entry at its target's next move. An open one gets no `lines`, because the next entry's message covers both. */
@@ -190,5 +192,5 @@ function overtaken(failover: Failover, atMs: number): Failover {
   const { movers, unmoved } = failover;
   const isKnown = movers.length + (unmoved ?? 0) > 0;
   const interim = isKnown ? summaryOf(failover, "before the next failover") : "The next failover came first.";
-  return { ...failover, movers: [], outcome: { atMs, lines: [], interim } };
+  return { ...withNamesBehind(failover), movers: [], outcome: { atMs, lines: [], interim } };
 }

@@ -35,6 +35,8 @@ export interface JobProgress extends JobName {
   reason?: string;
   /** True if an allocation waits for the end of an operator's pause. */
   isPaused: boolean;
+  /** True while the replacement of a moved allocation has failed. */
+  hasFailed?: boolean;
   /** A hash of the clients of the job's following groups. A task that restarts does not change it. */
   places: string;
 }
@@ -102,14 +104,14 @@ export async function readFollowProgress(
   return all;
 }
 
-function progressOf(facts: Facts, deps: FollowProgressDeps): Pick<JobProgress, "state" | "reason"> {
+function progressOf(facts: Facts, deps: FollowProgressDeps): Pick<JobProgress, "state" | "reason" | "hasFailed"> {
   const { job, groups, ledger } = facts;
   const nowMs = deps.clock.nowMs();
   const moves = ledger.moves.filter(
     (move) => jobKey(move) === jobKey(job) && groups.has(move.group) && !isOptional(move.goal),
   );
   if (moves.some(({ hasFailed }) => hasFailed))
-    return { state: "stuck", reason: "The replacement of a moved allocation has failed." };
+    return { state: "stuck", reason: "The replacement of a moved allocation has failed.", hasFailed: true };
   if (moves.length > 0) return { state: "moving", reason: "The replacement of a moved allocation is not healthy yet." };
   const lagging = facts.stays.filter(lagsBehind);
   const waiting = lagging.find(({ reason }) => classOf(reason.code) === "transient");

@@ -21,7 +21,8 @@ export function leadingSentences(placement: PagePlacement): LeadingSentence[] {
   const moving = rows.filter(({ state }) => state?.code === "moving").length;
   const isAllBlocked = uneven.length === blocked.length && uneven.every((row) => blocked.includes(row));
   const bad = [
-    rows.some(({ state }) => state?.reason?.code === "no-leader") && "There is no placement leader.",
+    (placement.isLeaderless || rows.some(({ state }) => state?.reason?.code === "no-leader")) &&
+      "There is no placement leader.",
     failed.length === 1 && `A move of ${namesOf(failed)} has failed.`,
     failed.length > 1 && `Moves of ${namesOf(failed)} have failed.`,
     stateSentence(blocked, isAllBlocked ? "uneven and blocked" : "blocked"),

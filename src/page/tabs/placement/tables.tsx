@@ -2,7 +2,7 @@
 import { signal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { formatUtcTime } from "../../../base/text/time-text.js";
+import { formatDatedUtcTime } from "../../../base/text/time-text.js";
 import type { PageMove, PageRow } from "../../../features/steering/api/placement/fields.js";
 import {
   BALANCE_WORDS,
@@ -86,7 +86,7 @@ export function JobTable({ found, total }: { found: readonly PageRow[]; total: n
 }
 
 export function MoveTable({ moves, filter }: { moves: readonly PageMove[]; filter: string }) {
-  const timeText = (atMs: number) => formatUtcTime(atMs, cluster.value?.atMs ?? atMs);
+  const timeText = (atMs: number) => formatDatedUtcTime(atMs, cluster.value?.atMs ?? atMs);
   const found = moves.filter(({ atMs, label, from, to, reason, outcome }) =>
     matches(filter, [timeText(atMs), label, from, to, reason, outcome]),
   );

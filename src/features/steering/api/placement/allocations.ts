@@ -13,7 +13,7 @@ export type GroupName = JobName & { group: string };
 
 export interface LocatedAllocation extends Omit<PageAllocation, "label"> {
   node: string;
-  /** The ID of the Nomad client. Undefined for an allocation that is leaving. */
+  /** The ID of the Nomad client. An allocation that is leaving has it only while it still runs, and has no replacement. */
   clientId?: string | undefined;
 }
 
@@ -39,8 +39,10 @@ export function allocationFinder(nodes: readonly NodeView[], ledger: Ledger | un
     // A node still lists a stopped allocation during its shutdown_delay.
     const hasLeft = (allocationId: string) =>
       allocationId === move?.allocationId || done.some((action) => action.allocationId === allocationId);
-    const workloads = signed.get(groupKey(name))?.filter(({ id }) => !hasLeft(id)) ?? [];
-    return move === undefined ? workloads.map(locate) : withMove(workloads, move);
+    const all = signed.get(groupKey(name)) ?? [];
+    const workloads = all.filter(({ id }) => !hasLeft(id));
+    const moved = all.find(({ id, status }) => id === move?.allocationId && status === "running");
+    return move === undefined ? workloads.map(locate) : withMove(workloads, move, moved);
   };
 }
 
@@ -49,12 +51,18 @@ function locate({ id, status, view }: SignedWorkload): LocatedAllocation {
   return { id, node: view.name, clientId: view.state?.record.nomadNodeId, state: isCurrent(view) ? state : "unknown" };
 }
 
-function withMove(workloads: readonly SignedWorkload[], move: AllocationMove): LocatedAllocation[] {
+function withMove(
+  workloads: readonly SignedWorkload[],
+  move: AllocationMove,
+  moved: SignedWorkload | undefined,
+): LocatedAllocation[] {
   const replacement = workloads.find(({ createdAtMs }) => createdAtMs >= move.atMs - CLOCK_TOLERANCE_MS);
   const others = workloads.filter((one) => one !== replacement).map(locate);
   const ends = { id: move.allocationId, to: replacement?.view.name };
   const arrival = replacement && { ...locate(replacement), move: ends };
   if (move.hasFailed === true) return arrival ? [...others, { ...arrival, state: "failed" }] : others;
   const leaving = { id: move.allocationId, node: move.node, state: "leaving", move: ends } as const;
-  return arrival ? [...others, leaving, { ...arrival, state: "arriving" }] : [...others, leaving];
+  return arrival
+    ? [...others, leaving, { ...arrival, state: "arriving" }]
+    : [...others, { ...leaving, clientId: moved && locate(moved).clientId }];
 }

@@ -11,6 +11,8 @@ export interface PagePlacement {
   scope: "all" | "following" | "none";
   /** Sentences that name what could not be read. */
   gaps: string[];
+  /** True if there has been a placement leader, but none holds the lock now. */
+  isLeaderless: boolean;
   /** An operator's pause. */
   pause: PauseStatus | undefined;
   /** A sentence for each pause, also for one after a failed replacement. */

@@ -5,6 +5,10 @@ import { isCurrent, type NodeView } from "../../../../beacon/trust/node-view.js"
 import type { RankStatus } from "../../ranks/rank-status.js";
 import type { KnownJobs, NomadCache } from "./nomad-cache.js";
 
+export const NO_LEADER_GAP =
+  "Without a leader, the history ends with its last entry, and the databases' zones and the reasons why jobs stay are unknown. " +
+  "`hypercore cluster leader` says why none leads.";
+
 export function nomadGap(what: string, permission: string, { code }: NomadError): string {
   return code === "permission"
     ? `To show ${what}, NOMAD_TOKEN needs ${permission}.`

@@ -47,8 +47,8 @@ export async function completeJobs(
   return completed;
 }
 
-function isLive({ state }: LocatedAllocation): boolean {
-  return !["leaving", "failed", "unknown"].includes(state);
+function isLive({ state, clientId }: LocatedAllocation): boolean {
+  return state === "leaving" ? clientId !== undefined : state !== "failed" && state !== "unknown";
 }
 
 /** A signed workload has no version, so only the leader can report a failed update. */
@@ -86,7 +86,7 @@ export function groupsOf(
       balance,
       nearness,
       isUneven: wouldGainFromMove(balance) && state?.code !== "off",
-      state: withRemedy(state),
+      state: withRemedy(state, name, policy),
     };
     return {
       name,
@@ -135,7 +135,7 @@ export function groupsInLedger(
     const stays = entries.flatMap(({ stay }) => stay ?? []);
     const facts = { stays, isMoving: stays.length < entries.length, isPaused: inputs.pauses.length > 0, balance: null };
     const failure = failedMoveOf(name, inputs) && { code: "move-failed", text: "" };
-    const state = withRemedy(moveStateOf({ mode: "true", failure, ...facts }));
+    const state = withRemedy(moveStateOf({ mode: "true", failure, ...facts }), name);
     const row = {
       label: jobText(name),
       policy: null,

@@ -1,10 +1,11 @@
 /** Makes the rows of the table of moves from the leader's history, its failovers and the pauses. It does no I/O. */
+import { firstNamesText } from "../../../../beacon/diagnosis/summary/own-failures.js";
 import { selectorName } from "../../../../policy/file/service-selector.js";
-import { isArchiveKey } from "../../../placement/leader/ledger-key.js";
+import { isArchiveKey, isLedgerKey } from "../../../placement/leader/ledger-key.js";
 import { type PauseEvent, pauseEventsIn } from "../../../placement/leader/pause-history.js";
 import type { StoredDocument } from "../../../placement/stored-records.js";
 import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
-import type { Ledger, LedgerAction } from "../../ledger.js";
+import { type Ledger, type LedgerAction, parseLedger } from "../../ledger.js";
 import { jobText } from "../../moves/move-step.js";
 import { goalNamed } from "../../planner/goals.js";
 import { withArchive } from "../../round/history.js";
@@ -33,50 +34,66 @@ export function isInMoveTable(action: Pick<LedgerAction, "what">): boolean {
   return isMove(action) || ["failover", "paused", "resumed"].includes(action.what);
 }
 
-/** The newest row comes first. `labels` has the label of each group in the table of jobs, by groupKey(). */
+/**
+ * The newest row comes first. `current` is the ledger while there is a leader, and `labels` has the label of each group in the
+ * table of jobs, by groupKey(). Throws LedgerError.
+ */
 export function movesOf(
   documents: readonly StoredDocument[],
-  ledger: Ledger | undefined,
+  current: Ledger | undefined,
   labels: ReadonlyMap<string, string>,
 ): PageMove[] {
   const valueOf = (isKey: (name: string) => boolean) => documents.find(({ name }) => isKey(name))?.value;
+  const stored = documents.find(({ name }) => isLedgerKey(name));
+  const ledger = current ?? (stored && parseLedger(stored.name, stored.value));
   const actions = [...withArchive(valueOf(isArchiveKey), ledger?.actions ?? []), ...(ledger?.following?.dryRuns ?? [])];
   return [
     ...parseFailovers(valueOf(isFailoversKey)).map(failoverRow),
     ...pauseEventsIn(documents).map(pauseRow),
-    ...actions.filter(isMove).map((action) => moveRow(action, labels)),
+    ...actions.filter(isMove).map((action) => moveRow(action, labels, { hasLeader: current !== undefined })),
   ]
     .sort((a, b) => b.atMs - a.atMs)
     .slice(0, MAX_ROWS);
 }
 
-function moveRow(action: LedgerAction, labels: ReadonlyMap<string, string>): PageMove {
+function moveRow(
+  action: LedgerAction,
+  labels: ReadonlyMap<string, string>,
+  { hasLeader }: { hasLeader: boolean },
+): PageMove {
   const { atMs, node, what, namespace, jobId, group, goal, destination, outcome, isDryRun } = action;
   const { job, reason, to } = STORED_SENTENCES.exec(action.reason)?.groups ?? {};
   const name = namespace && jobId && group ? { namespace, jobId, group } : undefined;
+  // Only a leader records how a move has ended.
+  const isKnown = outcome !== undefined && (hasLeader || outcome !== "moving");
   return {
     atMs,
     label: name ? (labels.get(groupKey(name)) ?? jobText(name)) : (job ?? "unknown"),
     from: node,
     to: destination ?? to,
     reason: what === "moved" ? "network fault" : (goalNamed(goal)?.label ?? reason ?? "unknown"),
-    outcome: isDryRun ? "dry run" : outcome ? OUTCOME_WORDS[outcome] : "unknown",
+    outcome: isDryRun ? "dry run" : isKnown ? OUTCOME_WORDS[outcome] : "unknown",
     look: outcome === "failed" ? "bad" : outcome === "missed" ? "degraded" : undefined,
   };
 }
 
 /** Only the first line of the outcome is shown, because the others can quote a job file. */
 function failoverRow(failover: Failover, index: number, all: readonly Failover[]): PageMove {
-  const { selector, movedAtMs, node, count, from, to = node, wasPaused, outcome } = failover;
+  const { selector, movedAtMs, node, count, from, to = node, fromZone, toZone, behind, wasPaused, outcome } = failover;
   const open = wasPaused ? "Not settled yet. A pause held up the moves." : "Not settled yet.";
   const before = all.slice(0, index).findLast((one) => one.selector === selector);
+  const left = from ?? (count === 1 && before?.node !== node ? before?.node : undefined);
+  // A managed database keeps its host's name in another zone.
+  const placeOf = (host: string | undefined, zone: string | undefined) =>
+    zone === undefined ? host : left === to ? zone : `${host}, in ${zone}`;
+  const summary = outcome === undefined ? open : (outcome.interim ?? outcome.lines[0] ?? "No job follows it.");
   return {
     atMs: movedAtMs,
     label: selectorName(selector),
-    from: from ?? (count === 1 && before?.node !== node ? before?.node : undefined),
-    to,
+    from: left === to && fromZone === undefined ? undefined : placeOf(left, fromZone),
+    to: placeOf(to, toZone),
     reason: count > 1 && from === undefined ? `${count} failovers` : "failover",
-    outcome: outcome === undefined ? open : (outcome.interim ?? outcome.lines[0] ?? "No job follows it."),
+    outcome: behind === undefined ? summary : `${summary} ${firstNamesText(behind)} did not follow.`,
     look: "event",
   };
 }

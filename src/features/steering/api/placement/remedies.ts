@@ -2,7 +2,10 @@
  * Says in fixed words what to do about a row. Every local user can open the web UI, and a reason's own sentences can quote
  * a job file, which can hold secrets.
  */
+import type { JobName } from "../../../../agents/nomad/job-name.js";
 import { skipText } from "../../../../agents/nomad/steering/selection.js";
+import { FAILED_STARTS } from "../../explain/row/nearness.js";
+import { withRealNames } from "../../explain/row/real-names.js";
 import type { MoveState } from "../../explain/row/row.js";
 import { NEARNESS_TEXTS } from "../../planner/jobs/nearness.js";
 
@@ -29,6 +32,7 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
     "ranks-frozen": "`hypercore policy list` shows why the ranks are not updated.",
     "ranks-mismatch": "Rank only the clients that the job may use. `hypercore cluster explain JOB` has the commands.",
     "no-near-client": `${NEARNESS_TEXTS["no-near-client"]} Repair one, or make it eligible.`,
+    [FAILED_STARTS.code]: FAILED_STARTS.text,
     "unranked-node": NEARNESS_TEXTS["unranked-node"],
     "not-a-service": "IBRL moves only service jobs. Remove its keys from the job's `meta`.",
     "not-one-policy": FIX_BLOCKS,
@@ -72,10 +76,10 @@ const REMEDIES: ReadonlyMap<string, string> = new Map(
 );
 
 /** Replaces the reason's text with its remedy, which is empty if the group only has to wait. */
-export function withRemedy(state: MoveState | null): MoveState | null {
+export function withRemedy(state: MoveState | null, job: JobName, policy?: string | null): MoveState | null {
   if (state?.reason === undefined) return state;
   const { code } = state.reason;
-  const remedy = state.code === "not-selected" ? skipText(code) : REMEDIES.get(code);
+  const remedy = state.code === "not-selected" ? skipText(code, job) : REMEDIES.get(code);
   const text = remedy ?? (state.code === "blocked" ? DETAILS : "");
-  return { ...state, reason: { code, text } };
+  return { ...state, reason: { code, text: withRealNames(text, job, policy) } };
 }

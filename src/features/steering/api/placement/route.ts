@@ -7,6 +7,7 @@ import type { ClusterCache } from "../../../../beacon/quality/cluster-cache.js";
 import { hasVisibleValues, type NodeView } from "../../../../beacon/trust/node-view.js";
 import type { Decision } from "../../../../policy/decide.js";
 import { nodesWithWarnings } from "../../../../policy/node-warnings.js";
+import { isLedgerKey } from "../../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../../placement/leader/pause.js";
 import { PlacementError } from "../../../placement/placement-error.js";
 import type { StoredRecords } from "../../../placement/stored-records.js";
@@ -24,7 +25,7 @@ import type { Sites } from "../../sites/site-latencies.js";
 import { forPage } from "../ranking-routes.js";
 import { type AllocationFinder, allocationFinder, groupKey } from "./allocations.js";
 import type { PagePlacement } from "./fields.js";
-import { jobGaps, nomadGap, targetGaps, workloadGaps } from "./gaps.js";
+import { jobGaps, NO_LEADER_GAP, nomadGap, targetGaps, workloadGaps } from "./gaps.js";
 import { completeJobs, groupsInLedger, groupsOf } from "./groups.js";
 import { movesOf } from "./moves.js";
 import { asNomadError, NomadCache, type NomadCacheDeps } from "./nomad-cache.js";
@@ -99,7 +100,9 @@ export class PlacementReader {
     const nowMs = clock.nowMs();
     const { ledger, statusOf, inputs } = leaderStateOf(documents, [], nowMs);
     const allocationsOf = allocationFinder(nodes, ledger);
-    const { jobs, gaps, isPartial } = await this.#readJobs(clusterFactsOf(nodes, documents), allocationsOf);
+    const { jobs, gaps: ofJobs, isPartial } = await this.#readJobs(clusterFactsOf(nodes, documents), allocationsOf);
+    const isLeaderless = inputs.isLeaderless && documents.some(({ name }) => isLedgerKey(name));
+    const gaps = isLeaderless ? [NO_LEADER_GAP, ...ofJobs] : ofJobs;
 
     const rankings = new Map(jobs?.flatMap((job) => job.rankings.map(({ policy, clients }) => [policy, clients])));
     const policies = policiesByInterest([...rankings.keys()], inputs.rankedNames, statusOf);
@@ -132,6 +135,7 @@ export class PlacementReader {
       policies,
       scope: jobs === undefined ? "none" : scope,
       gaps,
+      isLeaderless,
       pause: pauseStatusIn(documents, nowMs),
       pauses: inputs.pauses,
       rows: groups.map(({ row }) => row).sort((a, b) => urgencyOf(a) - urgencyOf(b) || compareNames(a.label, b.label)),

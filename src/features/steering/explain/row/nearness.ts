@@ -12,6 +12,8 @@ export interface NearnessInputs extends Pick<FollowingInputs, "stays"> {
   nodes: readonly NodeView[];
   sites?: Sites;
   targets?: ReadonlyMap<string, readonly Target[]>;
+  /** The clients that have rank 5 because of failed starts, by ID. */
+  failedJobs?: ReadonlyMap<string, string>;
 }
 
 export interface Copy {
@@ -28,6 +30,13 @@ export interface JudgedNearness {
   /** Why it is not, if it should be. */
   away?: Reason | undefined;
 }
+
+export const FAILED_STARTS: Reason = {
+  code: "failed-starts",
+  text:
+    "Allocations have failed to start near the database, so those clients have rank 5 for an hour. " +
+    "`nomad job status JOB` lists the job's failed allocations.",
+};
 
 export function judgeNearness(ranking: GroupRanking, copies: readonly Copy[], inputs: NearnessInputs): JudgedNearness {
   const { group, clients } = ranking;
@@ -51,7 +60,9 @@ export function judgeNearness(ranking: GroupRanking, copies: readonly Copy[], in
   // Without a client on each side, a group can be in its place on other than the best ranks.
   const applies = near === undefined ? isKnown && away?.code === "unranked-node" : near.size > 0;
   const nearness = { to: near ? "target" : "best", count, total } as const;
-  return { nearness, isNear: isKnown && away === undefined, away: applies ? away : undefined };
+  const hasFailedStarts = allowedClients(ranking).some(({ id }) => near?.has(id) && inputs.failedJobs?.has(id));
+  const reason = away?.code === "no-near-client" && hasFailedStarts ? FAILED_STARTS : away;
+  return { nearness, isNear: isKnown && away === undefined, away: applies ? reason : undefined };
 }
 
 /** The zones come first, because the sides in Nomad lag behind a failover. Returns undefined if no client is far. */

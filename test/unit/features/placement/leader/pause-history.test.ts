@@ -38,7 +38,16 @@ describe("PauseHistory", () => {
         [1, 20],
         [5, 2_880],
       ],
-      [paused(1, "1970-01-03 00:00:00")],
+      [paused(1, "00:20:00"), "5: An operator changed the pause, to last until 1970-01-03 00:00:00 UTC."],
+    ],
+    [
+      "a pause over midnight that is cut short, and then ended",
+      [[1_400, 1_500], [1_410, 1_420], [1_415]],
+      [
+        paused(1_400, "1970-01-02 01:00:00"),
+        "1410: An operator changed the pause, to last until 23:40:00 UTC.",
+        "1415: An operator ended the pause.",
+      ],
     ],
     [
       "an expiry without a leader, and another pause",

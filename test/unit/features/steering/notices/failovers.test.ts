@@ -2,6 +2,8 @@ import type { GroupAllocation } from "../../../../../src/agents/nomad/steering/a
 import { failoverLines, readFailovers } from "../../../../../src/features/placement/targets/stored-failovers.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
+import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
+import { type AllocationMove, encodeLedger } from "../../../../../src/features/steering/ledger.js";
 import { MovableJobs } from "../../../../../src/features/steering/planner/jobs/movable-jobs.js";
 import { MoveLimit } from "../../../../../src/features/steering/moves/move-limit.js";
 import type { Stay } from "../../../../../src/features/steering/moves/stay.js";
@@ -21,6 +23,7 @@ import { KvStore } from "../../../../harness/kv-store.js";
 import { manualClock } from "../../../../harness/manual-clock.js";
 
 interface World {
+  moves?: AllocationMove[];
   /** The nodes of each following job. Nodes 1 to 3 are near the target, and nodes 4 to 6 are far. */
   jobs?: Record<string, number[]>;
   /** Further fields of each job's group. */
@@ -175,6 +178,7 @@ describe("Failovers with given places", () => {
     });
     /** Returns the stored failover after these further minutes. */
     return async (minutes: number) => {
+      await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], moves: world.moves ?? [] }));
       for (const endMs = clock.ms + minutes * MINUTE_MS; clock.ms < endMs; clock.ms += 20_000)
         await failovers.round(signal);
       return (await readFailovers(consul, "dc1")).failovers[0];
@@ -281,6 +285,34 @@ describe("Failovers with given places", () => {
     const last = await pass(2);
     expect(last).toMatchObject({ movers: [], outcome: { lines: ["2 of 2 jobs followed within 12 min."] } });
     expect(last?.outcome?.atMs).toBeGreaterThan(first!.atMs);
+  });
+
+  test("does not count a job whose move has failed, and keeps the names of those that are behind", async () => {
+    const move = {
+      namespace: "default",
+      jobId: "till",
+      group: "web",
+      allocationId: "till-0",
+      node: "worker-4",
+      atMs: 1,
+    };
+    const failed = {
+      ...move,
+      phase: "replacing",
+      goal: "near",
+      rankReason: "",
+      isStopped: true,
+      hasFailed: true,
+    } as const;
+    const world: World = { jobs: { cart: FAR, till: FAR }, moves: [failed] };
+    const pass = await failOver(world);
+    await pass(1);
+    Object.assign(world, { jobs: { cart: FAR, till: NEAR }, moves: [] });
+    const first = await pass(7);
+    expect(first).toMatchObject({ toZone: "west", behind: { count: 1, first: ["cart"] } });
+    expect(first?.outcome?.lines[0]).toBe("0 of 2 jobs followed. till arrived only after a failed move.");
+    world.jobs = { cart: NEAR, till: NEAR };
+    expect(await pass(2)).not.toHaveProperty("behind");
   });
 
   test("names the clients of a service in Nomad's registry, which knows only their IDs", async () => {

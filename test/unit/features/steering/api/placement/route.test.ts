@@ -1,3 +1,4 @@
+import type { Failover } from "../../../../../../src/features/placement/targets/stored-failovers.js";
 import type { PagePlacement } from "../../../../../../src/features/steering/api/placement/fields.js";
 import { PlacementReader } from "../../../../../../src/features/steering/api/placement/route.js";
 import { actionOf } from "../../../../../../src/features/steering/moves/move-step.js";
@@ -9,6 +10,7 @@ import { NOW_MS } from "../../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../../harness/shown-cluster.js";
 import {
   allocationId,
+  clientId,
   databaseOn,
   firstMove,
   placementSources,
@@ -308,6 +310,78 @@ describe("PlacementReader", () => {
       ["shop/cart.v2", "node-1", "node-4", "Its node had rank 3 by policy near-db", "unknown"],
       ["shop/cart.v2", "node-1", undefined, "network fault", "unknown"],
     ]);
+  });
+
+  test("keeps the history without a leader, and says what it cannot know", async () => {
+    const actions = [{ ...actionOf(MOVE, false), atMs: 1, outcome: "done" as const }, actionOf(MOVE, false)];
+    const result = await setUp({ isLeaderless: true, refused: /./, ledger: { actions, moves: [MOVE] } }).read(
+      "near-db",
+    );
+    expect(result.moves.map(({ label, outcome }) => `${label} ${outcome}`)).toEqual(["api unknown", "api done"]);
+    expect(result).toMatchObject({
+      isLeaderless: true,
+      gaps: [expect.stringMatching(/^Without a leader/), expect.stringMatching(/^To show the jobs/)],
+    });
+  });
+
+  test.each<[string, Partial<Failover>, unknown[]]>([
+    ["two hosts", { from: "db-1", fromZone: "east", toZone: "west" }, ["db-1, in east", "db-2, in west", "Done."]],
+    ["a managed database", { from: "db-2", fromZone: "east", toZone: "west" }, ["east", "west", "Done."]],
+    ["one without zones", { from: "db-2" }, [undefined, "db-2", "Done."]],
+    [
+      "jobs that stay behind",
+      { behind: { count: 4, first: ["api", "shop/cart"] } },
+      [undefined, "db-2", "Done. api, shop/cart and 2 more did not follow."],
+    ],
+  ])("names the places and the jobs of a failover with %s", async (_, given, cells) => {
+    const times = { sinceMs: 4, movedAtMs: 4, count: 1, outcome: { atMs: 5, lines: ["Done."] } };
+    const failover = {
+      selector: "orders",
+      policies: [],
+      node: "db-2",
+      place: "on db-2",
+      movers: [],
+      ...times,
+      ...given,
+    };
+    const { moves } = await setUp({ failovers: [failover] }).read();
+    expect(moves.map(({ from, to, outcome }) => [from, to, outcome])).toEqual([cells]);
+  });
+
+  test("counts an allocation that is being moved, for as long as it runs without a replacement", async () => {
+    const web = rebalanced("web", [1, 2]);
+    const moves = [{ ...firstMove(web), phase: "marked" as const, isStopped: false }];
+    expect(rowsOf(await setUp({ jobs: [web], ledger: { moves } }).read())).toEqual([
+      ["web", "left 2, right 0", "uneven", "moving"],
+    ]);
+  });
+
+  test("gives remedies the names to type", async () => {
+    const stay = (job: number, code: string) => ({ allocationId: allocationId(job, 0), code, reason: code });
+    const jobs = [
+      { ...API, id: "my $& api" },
+      { ...API, id: "cart" },
+      { ...rebalanced("cache", [1, 2]), meta: {} },
+    ];
+    const ledger = { following: { stays: [stay(0, "unhealthy"), stay(1, "poor-node-chosen")] } };
+    const { rows } = await setUp({ jobs, ledger, selected: ["default"] }).read();
+    expect(Object.fromEntries(rows.map(({ label, state }) => [label, state?.reason?.text]))).toEqual({
+      "my $& api": expect.stringContaining("`nomad job status 'my $& api'`"),
+      cart: expect.stringContaining("`hypercore policy render near-db`"),
+      cache: expect.stringContaining("default/cache"),
+    });
+  });
+
+  test("blames failed starts, and not eligibility, if they have cost the near clients their ranks", async () => {
+    const failingClients = [3, 4].map((host) => ({ id: clientId(host), jobId: "api" }));
+    const { rows } = await setUp({
+      ranks: [1, 1, 5, 5],
+      statuses: [{ ...databaseOn(4, "west"), failingClients }],
+    }).read();
+    expect(rows[0]?.state?.reason).toEqual({
+      code: "failed-starts",
+      text: expect.stringMatching(/^Allocations have failed to start .* `nomad job status api`/),
+    });
   });
 
   test("still shows the database, a move and the leader's reasons if Nomad refuses the token", async () => {
