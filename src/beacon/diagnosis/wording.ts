@@ -59,7 +59,7 @@ export function causeWordsOf(finding: Finding): CauseWords | undefined {
   if (hint?.type === "target-host") return targetHostWords(finding, hint.service);
   if (hint?.type === "ports")
     return scope === "cluster"
-      ? portsWords(hint, `${hint.count} clients`, "these clients")
+      ? portsWords(hint, `${hint.count} nodes`, "these nodes")
       : portsWords(hint, locationText(finding));
   if (hint?.type === "all-overdue") return ALL_OVERDUE_WORDS;
   return hint?.type === "agent" ? agentWords(hint, scope === "cluster" ? "several nodes" : hint.node) : undefined;

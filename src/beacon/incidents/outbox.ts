@@ -6,6 +6,7 @@ import * as json from "../../base/json/json-fields.js";
 import { type RecordOf, stringEnum, trueOrAbsent } from "../../base/fields.js";
 import type { CauseHint } from "../diagnosis/findings.js";
 import { FAULT_SCOPES, type Scope } from "../diagnosis/places.js";
+import { hidesWorkloads } from "../diagnosis/reach/words.js";
 import { QUIET_TIME_MS } from "./waits.js";
 
 export type MessageStatus = "firing" | "resolved";
@@ -91,9 +92,7 @@ function phaseOf({ status, degradedAtMs }: Outbox): MessageStatus | "subsiding" 
 /** Returns whether an ongoing incident needs a message of its own. */
 function isAlarming(incident: IncidentState): boolean {
   const { level, finding, partOf } = incident;
-  // A port that has never been open is only degraded, but callers miss the workloads behind it all the same.
-  const hidesWorkloads = finding.hint?.type === "ports" && finding.hint.isUsed === true;
-  return (level === "bad" || hidesWorkloads) && partOf === undefined && !isMuted(incident);
+  return (level === "bad" || hidesWorkloads(finding)) && partOf === undefined && !isMuted(incident);
 }
 
 function firstFiring({ finding }: IncidentState): Outbox {

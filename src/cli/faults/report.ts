@@ -182,7 +182,8 @@ function whereText({ scope, nodes, sides, links, hint }: Finding, named: (node: 
   if (hint?.type === "server")
     return `On the path from ${list(nodes) || "several nodes"} to the server ${endpointText(hint)}, or at that server.`;
   if (hint?.type === "clock") return `At ${list(nodes) || "several nodes"}, and not in the network.`;
-  if (hint?.type === "ports" && scope === "cluster") return `At ${hint.count} nodes, among them ${hint.address}.`;
+  if (hint?.type === "ports" && scope === "cluster")
+    return `At ${hint.count} nodes, one of which has the address ${hint.address}.`;
   if (hint?.type === "group") return `Between ${hint.size} nodes, among them ${list(hint.named)}.${count}`;
   if (scope === "link") return `On the path between ${nodes.toSorted().map(named).join(" and ")}.`;
   return scope === "host"

@@ -3,6 +3,7 @@
  * its own, and cannot use up that of the others. Pure.
  */
 import { type Incident, isSettled, KEEP_MS } from "../../beacon/incidents/incident.js";
+import { hidesWorkloads } from "../../beacon/diagnosis/reach/words.js";
 import type { Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { isMuted } from "../../beacon/incidents/outbox.js";
 
@@ -56,7 +57,7 @@ export function keptOf(incidents: readonly Incident[], nowMs: number): Incident[
 }
 
 function classOf(fault: Fault): string {
-  return isMuted(fault) ? "silenced" : fault.finding.level;
+  return isMuted(fault) ? "silenced" : hidesWorkloads(fault.finding) ? "bad" : fault.finding.level;
 }
 
 function isUnlimited(fault: Fault): boolean {

@@ -3,7 +3,6 @@
  * node's own state. While this node or a peer reports a fault on a link between them, it also reads the peers' states.
  */
 import type { CatalogNode } from "../../agents/consul/api.js";
-import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { diagnoseHost, type HostDiagnosis, isBoundaryOrClusterFinding } from "../../beacon/diagnosis/own-host.js";
 import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
@@ -69,17 +68,17 @@ export class OwnDiagnosis {
     const { clock, self, peerRecords, silences } = this.deps;
     const { links = [] } = own;
     const [faulty, reporters] = [faultyPeers(own), peerRecords.faultReporters()];
-    const { findings = [], troubles = [], silenced = [] } = this.current ?? {};
+    const { findings = [], troubles = [] } = this.current ?? {};
     if (faulty.length + reporters.length + troubles.length === 0) {
       this.#peerStates = undefined;
       return;
     }
     const isHit = reporters.length >= 2 || faulty.length * 2 > links.filter(({ sent }) => sent > 0).length;
-    // A port can stay closed for months, so its finding is reread only at the usual interval.
-    const ofPorts = ({ kind }: Finding): boolean => kind === "workload-ports";
-    const isExplained =
-      findings.some(isBoundaryOrClusterFinding) || (troubles.length === 0 && [...findings, ...silenced].some(ofPorts));
-    const isSuspect = findings.some((one) => one.scope === "host" && !ofPorts(one)) || (isHit && !isExplained);
+    // A workload's port can stay closed for months, so reports about it are reread only at the usual interval.
+    const areOnlyPortsClosed = troubles.length === 0 && this.#hasFailedCalls(own);
+    const isSuspect =
+      findings.some(({ scope, kind }) => scope === "host" && kind !== "workload-ports") ||
+      (isHit && !areOnlyPortsClosed && !findings.some(isBoundaryOrClusterFinding));
     const usualMs = Math.max(MIN_READ_INTERVAL_MS, (peerRecords.nodes?.size ?? 0) * READ_INTERVAL_PER_NODE_MS);
     const intervalMs = isSuspect ? SUSPECT_READ_INTERVAL_MS : Math.min(usualMs, self.cadence.publishIntervalMs);
     if (clock.monoMs() - this.#readAtMs < intervalMs) return;
@@ -92,6 +91,13 @@ export class OwnDiagnosis {
       this.#catalog = await silences.catalogOf([own.node, ...peers], signal);
     }
     this.#peerStates = await peerRecords.reread([...wanted].slice(0, peers.size), signal);
+  }
+
+  /** Returns whether the states that were last read have a failed call from or to this node. */
+  #hasFailedCalls(own: NodeState): boolean {
+    const states = this.#peerStates?.records.map(({ record }) => record) ?? [];
+    const calls = states.flatMap(({ portTests = [] }) => portTests.filter(({ peer }) => peer === own.node));
+    return states.length > 0 && [...calls, ...(own.portTests ?? [])].some(({ failure }) => failure !== undefined);
   }
 
   /** Returns a few nodes of this node's rack, or else of its zone. In a large cluster none of them might be a peer. */

@@ -72,9 +72,9 @@ function clientFinding(client: Client, like: Like, nowMs: number): ClientFinding
   const { node, offer } = client;
   const [host, container] = (["host", "container"] as const).map((kind) => {
     const failure = failureOf(client, kind, like);
-    if (failure === undefined || !isRecent(failure.sinceMs, nowMs)) return failure;
-    // A stale NAT rule breaks only one container. And if a whole group is closing, its first client must not be blamed.
-    return failure.isComplete && (failure.isShared || like.areClosing(client, kind) !== true) ? failure : undefined;
+    return failure && isRecent(failure.sinceMs, nowMs) && awaitsResults(failure, client, kind, like)
+      ? undefined
+      : failure;
   });
   const failed = container ?? host;
   const sinceMs = failed?.sinceMs ?? rememberedSinceMs(client, like, nowMs);
@@ -91,6 +91,15 @@ function clientFinding(client: Client, like: Like, nowMs: number): ClientFinding
     finding: { kind: "workload-ports", scope: "host", level, nodes: [node], links: 0, sinceMs, hint },
     isShared: failed?.isShared === true,
   };
+}
+
+/** Returns whether results that may still arrive could show that a recent failure is not this client's fault. */
+function awaitsResults(failure: Failure, client: Client, kind: PortKind, like: Like): boolean {
+  // A stale NAT rule breaks only one container.
+  if (!failure.isComplete) return true;
+  if (failure.wasReached) return !failure.isShared && like.areClosing(client, kind) === true;
+  // In a new cluster, the like may turn out to be closed too.
+  return kind === "container" && like.areOpen(client, kind) === undefined;
 }
 
 /** Ports have failed if at least two witnesses say so, and outnumber the callers that reach them. */

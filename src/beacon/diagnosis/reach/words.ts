@@ -19,6 +19,11 @@ export interface PortsHint {
   count?: number;
 }
 
+/** Returns whether callers miss a user's workload because of the finding. Even a degraded one then needs a message. */
+export function hidesWorkloads({ hint }: { hint?: { type: string; isUsed?: true } }): boolean {
+  return hint?.type === "ports" && hint.isUsed === true;
+}
+
 const LABELS = { firewall: "ports closed", address: "wrong address", forwarding: "no forwarding" } as const;
 
 export function portsLabel({ cause }: PortsHint): string {

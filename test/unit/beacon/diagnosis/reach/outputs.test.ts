@@ -14,12 +14,14 @@ import { statusLineOf } from "../../../../../src/cli/faults/status-line.js";
 import { verdictJson } from "../../../../../src/cli/faults/verdict-json.js";
 import { nodeStates } from "../../../../../src/cli/listings/node-state.js";
 import type { Core } from "../../../../../src/feature.js";
+import { hasRoomFor } from "../../../../../src/features/incidents/limits.js";
 import { incidentMessage } from "../../../../../src/features/incidents/notify/messages.js";
 import { clusterObserver } from "../../../../../src/features/incidents/observer.js";
 import { trackIncidents } from "../../../../../src/features/incidents/tracker.js";
 import { classifyNodes } from "../../../../../src/features/steering/round/node-conditions.js";
 import { nodesWithWarnings } from "../../../../../src/policy/node-warnings.js";
 import { networkCheck } from "../../../../../src/sidecar/publish/network-check.js";
+import { OwnDiagnosis, type OwnDiagnosisDeps } from "../../../../../src/sidecar/view/own-diagnosis.js";
 import { type CalledCluster, calledStates } from "../../../../harness/called-clients.js";
 import { NOW_MS } from "../../../../harness/records.js";
 import { type ShownCluster, viewsOf } from "../../../../harness/shown-cluster.js";
@@ -126,6 +128,28 @@ describe("the node's own check", () => {
     });
   });
 
+  test.each([
+    ["a finding", NO_FORWARDING],
+    ["a policy", { blocks: () => true }],
+  ])("does not reread its peers at every tick because of %s", async (_, given) => {
+    const [a, b, c, own, d] = nodesOf(given).map(({ state }) => state!);
+    const records = [a!, b!, c!, d!];
+    let [monoMs, reads] = [0, 0];
+    const diagnosis = new OwnDiagnosis({
+      clock: { nowMs: () => NOW_MS, monoMs: () => monoMs },
+      self: { records: { state: own! }, cadence: { publishIntervalMs: 60_000 } },
+      peerRecords: {
+        nodes: new Map(),
+        records: () => records,
+        isAlive: () => true,
+        faultReporters: () => records.map(({ record }) => record.node),
+        reread: async () => ((reads += 1), { records }),
+      },
+    } as unknown as OwnDiagnosisDeps);
+    for (; monoMs < 60_000; monoMs += 5_000) await diagnosis.update(new AbortController().signal);
+    expect(reads).toBe(6);
+  });
+
   test("is good on a peer, and after an operator has accepted the finding", () => {
     expect(checkOf("node-1", NO_FORWARDING).state).toBe("good");
     expect(checkOf("node-4", NO_FORWARDING, silence("accepted")).state).toBe("good");
@@ -190,8 +214,14 @@ describe("the webhook", () => {
 
   test("says so if the ports are still closed when the finding ends", async () => {
     const texts = await messagesOf(ALL_CLOSED, { blocks: () => true });
-    expect(texts).toEqual(starting("FIRING: Other nodes cannot reach the dynamic ports of 5 clients", "RESOLVED"));
+    expect(texts).toEqual(starting("FIRING: Other nodes cannot reach the dynamic ports of 5 nodes", "RESOLVED"));
     expect(texts[1]).toContain("No recovery was seen");
+  });
+
+  test("has room for a client with workloads, even if a hundred empty ones are closed", () => {
+    const [empty, used] = [CLOSED_AND_EMPTY, CLOSED_AND_USED].map((given) => healthOf(given).faults[0]!);
+    const open = Array.from({ length: 100 }, () => empty as Incident);
+    expect([hasRoomFor(empty!, open), hasRoomFor(used!, open)]).toEqual([false, true]);
   });
 
   test("is quiet under a silence", async () => {

@@ -124,6 +124,13 @@ describe("workloadPortFindings while results arrive", () => {
     expect(summaryOf(states, NOW_MS + 60_000)).toEqual(["degraded forwarding node-1 used"]);
   });
 
+  test("waits for the like of the first containers that were never reached", () => {
+    const offerOf = (node: number) => (node === 1 ? {} : EMPTY);
+    const states = calledStates({ ...recent, blocks: containersOf1, blocked: containersOf1, offerOf });
+    expect(summaryOf(states)).toEqual([]);
+    expect(summaryOf(states, NOW_MS + 60_000)).toEqual(["degraded forwarding node-1 used"]);
+  });
+
   test("does not wait if only one client fails", () => {
     expect(summaryOf(calledStates({ ...recent, blocks: containersOf1 }))).toEqual(["bad forwarding node-1 used"]);
   });
