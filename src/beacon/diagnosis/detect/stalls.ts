@@ -12,21 +12,23 @@ const MIN_EXPLAINED_RATIO = 0.5;
 
 /**
  * Returns whether the node's signed stalls are recent, frequent and long enough to cause the delay. A delay without a
- * `shareRatio` affects most replies. Returns false for a release that signs only the time of its stalls, and for a
- * node that measures its host's delay, because its round trips exclude that.
+ * `shareRatio` affects most replies. Returns false for a release that signs only the time of its stalls.
+ *
+ * Exact round trips exclude the host's delay, so only the rest of a stall counts. In that time the kernel stood still
+ * too, as in a throttled virtual machine, and stamped the packets late.
  */
 export function stallsExplainDelay(
   delay: Partial<Pick<LinkFault, "sinceMs" | "rttUs" | "usualUs" | "shareRatio">>,
   state: Pick<NodeState, "issuedAtMs" | "stalledAtMs" | "stalls" | "hostDelay"> | undefined,
 ): boolean {
   const { sinceMs = 0, rttUs, usualUs = 0, shareRatio = 1 } = delay;
-  if (state?.stalls === undefined || state.hostDelay !== undefined || rttUs === undefined) return false;
-  const { issuedAtMs, stalledAtMs = 0, stalls } = state;
+  if (state?.stalls === undefined || rttUs === undefined) return false;
+  const { issuedAtMs, stalledAtMs = 0, stalls, hostDelay } = state;
   // The stalls can have gone on for one interval after the signed time. They must reach the delay's start, and may have
   // ended at most one more interval before the record, because the delay outlasts them in the detector's window.
   const stalledUntilMs = stalledAtMs + STALL_REPORT_INTERVAL_MS;
   const areRecent = stalledUntilMs >= Math.max(sinceMs, issuedAtMs - STALL_REPORT_INTERVAL_MS);
   const areFrequent = stalls.shareRatio >= MIN_EXPLAINED_RATIO * shareRatio;
   const neededUs = Math.max(MIN_EXPLAINED_RATIO * (rttUs - usualUs), lateReplyLimitUs(usualUs) - usualUs);
-  return areRecent && areFrequent && stalls.delayUs >= neededUs;
+  return areRecent && areFrequent && stalls.delayUs - (hostDelay?.p95Us ?? 0) >= neededUs;
 }

@@ -9,6 +9,7 @@ const stalling = (shareRatio: number, delayUs: number, agoMs = 5_000) => ({
   stalledAtMs: NOW_MS - agoMs,
   stalls: { shareRatio, delayUs },
 });
+const waiting = (p95Us: number) => ({ p50Us: 100, p95Us });
 
 describe("stallsExplainDelay", () => {
   test.each([
@@ -20,6 +21,8 @@ describe("stallsExplainDelay", () => {
     ["stalls that ended five minutes ago", onLan, stalling(0.45, 37_000, 300_000), false],
     ["occasional stalls, if all replies are late", { sinceMs, rttUs: 40_000 }, stalling(0.3, 37_000), false],
     ["a record that has only the time of a stall", onLan, { issuedAtMs: NOW_MS, stalledAtMs: NOW_MS }, false],
+    ["stalls of the whole machine", onLan, { ...stalling(0.45, 37_000), hostDelay: waiting(900) }, true],
+    ["stalls that the host's delay has", onLan, { ...stalling(0.45, 37_000), hostDelay: waiting(30_000) }, false],
     ["a node without a record", onLan, undefined, false],
   ])("judges %s", (_name, delay, state, expected) => {
     expect(stallsExplainDelay(delay, state)).toBe(expected);
