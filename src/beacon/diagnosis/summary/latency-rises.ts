@@ -14,7 +14,9 @@ type Subject = { node: string } | { zones: readonly [string, string] } | { links
 
 const MIN_RISE_FACTOR = 2;
 const MIN_RISE_US = 200;
-/** Links without a place count from this number, and from this share of all links. */
+/** One link does not tell which of its ends has changed. */
+const MIN_LINKS_OF_NODE = 2;
+/** Links without a place count from this number, unless there are no others, and from this share of all links. */
 const MIN_SCATTERED = { links: 2, share: 0.1 };
 
 /** Returns the rises, beginning with the one that covers most links. One that others mostly explain is left out. */
@@ -37,11 +39,13 @@ export function findLatencyRises(
   for (const { subject, all, risen } of [...groups.values()].sort(
     (a, b) => b.risen.length - a.risen.length || a.all.length - b.all.length,
   )) {
-    if (risen.filter((link) => unexplained.has(link)).length * 2 <= all.length) continue;
+    const count = risen.filter((link) => unexplained.has(link)).length;
+    if (count * 2 <= all.length || ("node" in subject && count < MIN_LINKS_OF_NODE)) continue;
     for (const link of risen) unexplained.delete(link);
     rises.push(riseOf(subject, risen));
   }
-  const areMany = unexplained.size >= Math.max(MIN_SCATTERED.links, MIN_SCATTERED.share * links.length);
+  const areMany =
+    unexplained.size >= Math.max(Math.min(MIN_SCATTERED.links, links.length), MIN_SCATTERED.share * links.length);
   return areMany ? [...rises, riseOf({ links: unexplained.size }, [...unexplained])] : rises;
 }
 

@@ -83,6 +83,15 @@ describe("the host's delay", () => {
     expect(network.host(1).published?.record.hostDelay?.p95Us).toBeGreaterThan(8_000);
   });
 
+  test.each([40, 60])("tells a machine that stands still for %i ms of every 100 from a full queue", async (stopMs) => {
+    const network = await start();
+    const waitMs = () => Math.max(0, 100 * network.random() - (100 - stopMs));
+    network.host(3).timerDelayMs = waitMs;
+    network.impairment = ({ to }) => (to === 3 ? waitMs() : 0);
+    await network.time.pass(4 * MINUTE_MS);
+    expect(network.verdict().findings).toMatchObject([{ nodes: ["host-3"], hint: { type: "stalled" } }]);
+  });
+
   test("does not hide that a starved node's network is slow too", async () => {
     const network = await start();
     runFor(0.4, network, network.host(3));
@@ -118,6 +127,14 @@ describe("the usual latency", () => {
     network.impairment = () => 0;
     await network.time.pass(2.5 * MINUTE_MS);
     expect(lineOf(network).proof).toContain("as usual");
+  });
+
+  test("names no node for one risen link, although the node's other links have a fault", async () => {
+    const network = await start();
+    network.impairment = ({ from, to }) => (from !== 1 && to !== 1 ? 0 : from + to === 4 ? 0.9 : 30);
+    await network.time.pass(2.5 * MINUTE_MS);
+    expect(network.verdict().bad).toHaveLength(2);
+    expect(network.verdict().rises).toBeUndefined();
   });
 
   test.each([
