@@ -14,6 +14,7 @@ import { withControllerSessions } from "./controller-sessions.js";
 import { createServerPorts, NomadContact } from "./server-contact.js";
 import type { ServerPorts } from "./server-ports.js";
 import { OwnAgent } from "./agent-faults/own-agent.js";
+import { isGossipPortClosed } from "./agent-faults/addresses.js";
 import { AgentWitness } from "./agent-faults/witness.js";
 import { testTcpPort } from "./tcp-test.js";
 import { WriteHealth } from "./write-health.js";
@@ -70,6 +71,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     consul,
     clock,
     agent: () => consulHealth.lastAgent,
+    isGossipPortClosed,
     onFailedJoin: (join) => problems.set("node-id", join?.reason === "node-id" ? join.twin : undefined),
   });
   const allocations = new OwnAllocations({ nomad, clock });

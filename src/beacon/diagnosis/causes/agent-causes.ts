@@ -6,6 +6,7 @@ import type { FindingKind } from "../kinds.js";
 
 export const AGENT_CAUSE_NAMES = [
   "frozen",
+  "gossip-stopped",
   "local-address",
   "address",
   "gossip-key",
@@ -68,6 +69,16 @@ export const AGENT_CAUSES: Readonly<Record<AgentCauseName, AgentCause>> = {
     cure:
       `If that address is wrong, ${SET_ADDRESS}. If it is correct (behind NAT, for example), forward the gossip port for UDP and TCP. ` +
       "`ip route get ADDRESS` on another node shows the route.",
+  },
+  "gossip-stopped": {
+    signedBy: "itself",
+    kind: "consul-port",
+    explains: UNREACHED,
+    text: "The Consul agent on NODE has stopped its gossip.",
+    past: "The Consul agent on NODE had stopped its gossip",
+    proof:
+      "It runs, but has closed its gossip port, as an agent does if the cluster knows its name at another address.",
+    cure: "Restart Consul on NODE, whose address has probably changed. If that does not help, look for a second host with this name.",
   },
   "gossip-key": {
     signedBy: "peer",

@@ -1,6 +1,7 @@
 /** Tells whether the address that a Consul agent or a Nomad server advertises is wrong. */
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
+import { readFile } from "node:fs/promises";
 import type { AgentSelf, Member, ServiceInstance } from "../../../agents/consul/api.js";
 import { isLoopback } from "../../../runtime/loopback.js";
 import { type TcpTestOptions, testTcpPort } from "../tcp-test.js";
@@ -16,6 +17,21 @@ export async function sendsFromOtherAddress(agent: AgentSelf, members: readonly 
   const peer = peers.find(({ serverId }) => serverId !== undefined) ?? peers[0];
   const source = agent.bindAddress ?? (peer && (await sourceAddressTowards(peer.address)));
   return source !== undefined && source !== agent.address;
+}
+
+/**
+ * Returns true if nothing listens on the gossip port of an agent on this host. Serf closes that port for good if it
+ * loses a conflict about the node's name, as after a quick return with a new address, and the agent keeps running.
+ */
+export async function isGossipPortClosed(agent: AgentSelf): Promise<boolean> {
+  const { gossipPort: port, bindAddress: address = agent.address } = agent;
+  if (port === undefined || !(await staysOnThisHost(address))) return false;
+  if ((await testTcpPort({ address, port })).result !== "refused") return false;
+  // A firewall can refuse the connection too, so the kernel's table of sockets must agree.
+  const read = (name: string): Promise<string> => readFile(`/proc/net/${name}`, "latin1").catch(() => "");
+  const sockets = (await read("udp")) + (await read("udp6"));
+  const bound = new RegExp(`^ *\\d+: \\w+:${port.toString(16).padStart(4, "0")} `, "im");
+  return sockets !== "" && !bound.test(sockets);
 }
 
 /**

@@ -1,4 +1,4 @@
-/** Follows the warnings of the local Consul agent, and keeps the faults that they show. It sends no packet. */
+/** Follows the warnings and the gossip port of the local Consul agent, and keeps the faults that they show. */
 import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../../agents/consul/api.js";
 import type { AgentCauseName } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { NAME_RULE, type NodeState } from "../../../beacon/records/record.js";
@@ -14,6 +14,8 @@ export interface AgentWitnessDeps {
   clock: Clock;
   /** Returns undefined while the agent does not describe itself. Its warnings need the same right. */
   agent: () => AgentSelf | undefined;
+  /** Never rejects. Without it, the port is not watched. */
+  isGossipPortClosed?: (agent: AgentSelf) => Promise<boolean>;
   /** Gets the reason of each failed join, and undefined when the agent has stopped reporting one. */
   onFailedJoin?: (join: FailedJoin | undefined) => void;
 }
@@ -35,6 +37,7 @@ export class AgentWitness {
   failedJoin: FailedJoin | undefined;
   #joinFailedAtMs = 0;
   #previous: WarningWindow | undefined;
+  #portClosedSinceMs: number | undefined;
 
   constructor(private readonly deps: AgentWitnessDeps) {}
 
@@ -64,7 +67,8 @@ export class AgentWitness {
       const previous = this.#previous;
       this.#previous = window;
       this.hasJudged = previous !== undefined && window !== undefined;
-      this.faults = agent && previous && window ? await this.#judge(previous, window, agent) : [];
+      const ofPort = await this.#judgePort(window && agent);
+      this.faults = ofPort ?? (agent && previous && window ? await this.#judge(previous, window, agent) : []);
       this.ownFault = this.faults.find(({ node }) => node === agent?.nodeName);
       // A first failure is usually a restart of the agent, after which its settings may be wrong.
       if (window === undefined) await clock.sleep(agent && !previous ? windowMs : AGENT_WAIT_MS, signal);
@@ -107,6 +111,15 @@ export class AgentWitness {
     this.failedJoin = join;
     this.#joinFailedAtMs = this.deps.clock.monoMs();
     this.deps.onFailedJoin?.(join);
+  }
+
+  /** A restart closes the port too, so the agent must have responded for a whole window since the port was found closed. */
+  async #judgePort(agent: AgentSelf | undefined): Promise<AgentWitness["faults"] | undefined> {
+    const sinceMs = this.#portClosedSinceMs;
+    const isClosed = agent !== undefined && (await this.deps.isGossipPortClosed?.(agent)) === true;
+    this.#portClosedSinceMs = isClosed ? (sinceMs ?? Math.round(this.deps.clock.nowMs())) : undefined;
+    if (!isClosed || sinceMs === undefined) return undefined;
+    return [{ cause: "gossip-stopped", node: agent.nodeName, address: agent.address, sinceMs }];
   }
 
   #judge(previous: WarningWindow, window: WarningWindow, agent: AgentSelf): Promise<AgentWitness["faults"]> {

@@ -44,6 +44,15 @@ describe("the findings on Consul's agents", () => {
     expect(findings).toMatchObject([{ nodes: ["node-3"], level: "bad", hint: { cause: "address" } }]);
   });
 
+  test("advise a restart, and not a firewall rule, for an agent that has closed its gossip port", () => {
+    const refused = [1, 2, 4, 5].map((peer): PlacedFault => [`${peer}-3`, { what: "tcp", isRejected: true }]);
+    const inputs = inputsOf({ 3: ["gossip-stopped", 3] }, { fault: { what: "agent-down" } }, refused);
+    expect(statusLineOf(clusterHealthOf(inputs), NOW_MS)).toMatchObject({
+      suspect: "The Consul agent on node-3 has stopped its gossip.",
+      advice: expect.stringMatching(/^Restart Consul on node-3, whose address has probably changed\./),
+    });
+  });
+
   test.each(AGENT_CAUSE_NAMES)("make no node bad because one peer signs a dead link and the cause %s", (cause) => {
     const { findings } = clusterHealthOf(inputsOf({ 1: [cause, 3] }, {}, [["1-3", { what: "no-answer" }]]));
     expect(findings.filter(({ level }) => level === "bad")).toMatchObject([{ scope: "link" }]);
