@@ -159,7 +159,10 @@ class Round {
     const end = omitUndefined({ untilMs, isCutShort: fault.isCutShort });
     const earlier = this.#related(fault, "same").find(
       (one) =>
-        one.partOf === undefined && one.untilMs !== undefined && isWithin(sinceMs - one.untilMs, RETURN_WINDOW_MS),
+        one.partOf === undefined &&
+        one.untilMs !== undefined &&
+        isWithin(sinceMs - one.untilMs, RETURN_WINDOW_MS) &&
+        !areStallAndDelay(one, fault),
     );
     const lastDay = [...this.#settled, ...this.#open.values()].filter(
       (one) => this.nowMs - (one.untilMs ?? this.nowMs) <= DAY_MS,
@@ -245,7 +248,9 @@ class Round {
 
   #atPlaceOf(fault: Fault): Incident | undefined {
     const same = this.#related(fault, "same").filter(({ partOf }) => partOf === undefined);
-    return same.find(isOngoing) ?? same.findLast((one) => !isPortClosedAfter(one, fault));
+    return (
+      same.find(isOngoing) ?? same.findLast((one) => !isPortClosedAfter(one, fault) && !areStallAndDelay(one, fault))
+    );
   }
 
   #related(fault: Fault, relation: ReturnType<typeof relationOf>): Incident[] {
@@ -323,6 +328,18 @@ function isPortClosedAfter({ condition, untilMs = Infinity }: Incident, { findin
   return condition !== undefined && finding.kind === "probe-port" && (finding.sinceMs ?? 0) > untilMs;
 }
 
+/** A link's delay and a stall of one of its nodes have different causes, so neither is a return of the other. */
+function areStallAndDelay({ finding: a }: Fault, { finding: b }: Fault): boolean {
+  const areSlow = [a, b].every(({ scope, kind }) => scope === "link" && KINDS[kind].basicKind === "slow");
+  return areSlow && (a.kind === "host-stalled") !== (b.kind === "host-stalled");
+}
+
+/** Only a stall that began with a link's fault can be its cause. */
+function isLaterStall({ finding, sinceMs }: Incident, { finding: stall }: Fault): boolean {
+  const isLater = (stall.sinceMs ?? sinceMs) - sinceMs > LOCATING_MS;
+  return isLater && finding.scope === "link" && stall.kind === "host-stalled" && finding.kind !== stall.kind;
+}
+
 function isWithin(ms: number, limitMs: number): boolean {
   return ms >= 0 && ms <= limitMs;
 }
@@ -343,7 +360,7 @@ function returned(incident: Incident, atMs: number): Incident {
 }
 
 function withWorst(incident: Incident, fault: Fault): Incident {
-  const { finding, condition } = isWorse(fault, incident) ? fault : incident;
+  const { finding, condition } = isWorse(fault, incident) && !isLaterStall(incident, fault) ? fault : incident;
   // The last links of a short loss must not pass for all that had it.
   const links = incident.finding.worst?.isEarly ? Math.max(incident.finding.links, finding.links) : finding.links;
   // A counter can rise after the fault has had its worst values.
@@ -357,7 +374,7 @@ function withWorst(incident: Incident, fault: Fault): Incident {
 }
 
 function updatedHint({ hint: before }: Finding, now: Finding, worst: Finding): Finding["hint"] {
-  // A lack of CPU or of ports does not explain a delay of the network.
+  // A lack of CPU does not explain a delay of the network.
   if (now.kind === "too-busy" && worst.kind !== now.kind) return undefined;
   // Like other figures, the longest wait is kept.
   if (now.hint?.type === "starved" && before?.type === "starved" && before.p95Us > now.hint.p95Us) return before;

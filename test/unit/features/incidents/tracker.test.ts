@@ -78,6 +78,31 @@ describe("trackIncidents for a node that is short of CPU", () => {
   });
 });
 
+describe("trackIncidents for a slow link, one of whose nodes stalls", () => {
+  const slow = (sinceS: number) => fault(["a", "b"], sinceS, { kind: "slow", level: "degraded" });
+  const stall = (sinceS: number) => fault(["a", "b"], sinceS, { kind: "host-stalled", level: "degraded" });
+  const summary = ({ incidents }: Night) => incidents.map((one) => `${one.finding.kind} ${one.occurrences}`).sort();
+
+  test("keeps the link's incident while it lasts", () => {
+    expect(summary(new Night().pass(360, slow(0)).pass(30, stall(360)).pass(60, slow(0)))).toEqual(["slow 1"]);
+  });
+
+  test("gives a later stall its own incident, and a return of the delay to the link's", () => {
+    const night = new Night().pass(360, slow(0)).pass(60).pass(30, stall(420)).pass(60).pass(60, slow(510));
+    expect(summary(night)).toEqual(["host-stalled 1", "slow 2"]);
+  });
+
+  test("does the same for a stall that only the signed history has", () => {
+    const night = new Night().pass(360, slow(0)).pass(300);
+    night.rest.ended = [ended(stall(480), 485)];
+    expect(summary(night.pass(300))).toEqual(["host-stalled 1", "slow 1"]);
+  });
+
+  test("names the stall if the delay began with it", () => {
+    expect(summary(new Night().pass(300, slow(0)).pass(60, stall(0)))).toEqual(["host-stalled 1"]);
+  });
+});
+
 describe("trackIncidents", () => {
   test("keeps the worst values and level, and takes the end from the signed history", () => {
     const night = new Night().pass(60, fault(["a"], 0, { level: "degraded", lossRatio: 0.01 }));
