@@ -24,6 +24,7 @@ export const FINDING_KINDS = [
   "disputed",
   "not-publishing",
   "nomad-servers",
+  "no-sockets",
   "too-busy",
 ] as const;
 export type FindingKind = (typeof FINDING_KINDS)[number];
@@ -276,6 +277,14 @@ export const KINDS: Readonly<Record<FindingKind, Kind>> = {
     basicKind: "no-answer",
     words: cutOffWords("Nomad"),
     figuresText: () => "no heartbeat",
+  },
+  "no-sockets": {
+    codes: {},
+    test: "probes",
+    explainedBy: [],
+    basicKind: "slow",
+    words: words("cannot open sockets", "cannot open sockets", "could not open sockets", "no sockets"),
+    figuresText: () => "no free ports or file descriptors",
   },
   "too-busy": {
     codes: {},

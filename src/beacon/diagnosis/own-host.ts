@@ -65,7 +65,7 @@ export function diagnoseHost(input: OwnHostDiagnosisInput): HostDiagnosis {
   const faults = faultsByLink({ links, nodes, nowMs });
   const ofLinks = findingsOf({ links, nodes, nowMs, labelsOf, closedGroup: findClosedGroup(read, nowMs) }, faults);
   const ofPorts = ownPortFindings(own.name, clientsOf(currentStatesOf(read)), faults, nowMs);
-  const found = ofLinks.concat(ofPorts, shortageFinding(own) ?? starvedFinding(own) ?? []).sort(compareFindings);
+  const found = ofLinks.concat(ofPorts, shortageFinding(own) ?? [], starvedFinding(own) ?? []).sort(compareFindings);
   const withSilences = (heeds?: SilenceFilter) =>
     applySilences(found, { links, nodes, nowMs, labelsOf, faults }, silenceLookup(silences, nowMs, heeds));
   const { findings: visible, isSilenced: isAccepted } = withSilences(

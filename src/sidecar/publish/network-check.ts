@@ -95,7 +95,7 @@ function buildCheck(network: OwnNetworkDiagnosis | undefined, { latency, lossRat
       `Bad ${bad.length === 1 ? "link" : "links"} at ${at}: ${list}. ${causesText(counters) ?? ""}`.trimEnd();
     return { status: "passing", state, subject: [state, ...peers.sort()].join() + countersSubject(counters), output };
   }
-  const busy = findings.find(({ kind }) => kind === "too-busy");
+  const busy = findings.find(({ kind }) => kind === "no-sockets" || kind === "too-busy");
   const words = busy && causeWordsOf(busy);
   if (words !== undefined)
     return { status: "passing", state, subject: words.text, output: `${words.text} ${words.proof} ${words.cure}` };

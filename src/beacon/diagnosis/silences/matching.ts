@@ -60,6 +60,8 @@ export function silenceLookup(nodes: readonly NodeSilences[], nowMs: number, hee
 
 function coversFault({ kind, upTo }: Silence, finding: Finding, nowMs: number): boolean {
   if (kind === "flapping" && finding.kind === "no-answer") return nowMs - (finding.sinceMs ?? 0) <= MAX_INTERRUPTION_MS;
+  // Stored silences of `too-busy` can be meant for a lack of sockets, which once had that kind.
+  if (kind === "too-busy" && finding.kind === "no-sockets") return true;
   return kind === undefined || (kind === finding.kind && !isWorseThan(finding, upTo));
 }
 

@@ -93,7 +93,9 @@ export function tooBusyFindings({ present, findings }: Pick<Diagnosis, "present"
       starvedFinding(view) ?? (view.state.record.links?.some(isUnjudged) ? degradedNode("too-busy", view) : undefined)
     );
   };
-  return [...present.values()].flatMap((view) => shortageFinding(view) ?? busyFinding(view) ?? []);
+  return [...present.values()].flatMap((view) =>
+    [shortageFinding(view), busyFinding(view)].flatMap((one) => one ?? []),
+  );
 }
 
 /** Returns a finding if the node signs that packets wait too long for its sidecar. */
@@ -109,7 +111,7 @@ export function shortageFinding(view: NodeView): Finding | undefined {
   const cause = RESOURCES.find((known) => known === shortage?.resource);
   return (
     shortage &&
-    cause && { sinceMs: shortage.sinceMs, hint: { type: "shortage", cause }, ...degradedNode("too-busy", view) }
+    cause && { sinceMs: shortage.sinceMs, hint: { type: "shortage", cause }, ...degradedNode("no-sockets", view) }
   );
 }
 

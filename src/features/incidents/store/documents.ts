@@ -10,7 +10,7 @@ import { type Purpose, type Signed, signRecord } from "../../../beacon/records/e
 import { type Field, flag, matching, RecordError, type RecordOf, trueOrAbsent } from "../../../base/fields.js";
 import { ibrl } from "../../../proto/messages.js";
 import type { SigningContext } from "../../../sidecar/self/self.js";
-import { storedIncident, time } from "./incident-codec.js";
+import { storedFormOf, storedIncident, time } from "./incident-codec.js";
 import type { NodeTrace } from "../../../beacon/diagnosis/findings.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 
@@ -64,7 +64,13 @@ export const LEASE = jsonPurpose<LeaseRecord>(
 );
 
 export function incidentDocument(incident: Incident, { node, datacenter, identity }: SigningContext, nowMs: number) {
-  const record = { node, datacenter, writtenAtMs: nowMs, text: textWithWorst(incident), incident };
+  const record = {
+    node,
+    datacenter,
+    writtenAtMs: nowMs,
+    text: textWithWorst(incident),
+    incident: storedFormOf(incident),
+  };
   return signedDocument("incident", readableIncident(record), signRecord(INCIDENT, record, identity));
 }
 

@@ -91,7 +91,7 @@ const HINTS: { [T in CauseHint["type"]]: Field<Omit<Extract<CauseHint, { type: T
   gap: object({ downServers: optional(strings) }),
 };
 
-export const storedIncident: Field<Incident> = object({
+const incidentFields: Field<Incident> = object({
   id: matching(INCIDENT_ID_RULE),
   finding: object({
     kind,
@@ -128,6 +128,21 @@ export const storedIncident: Field<Incident> = object({
   actions: arrayOrEmpty(object({ atMs: time, node: text, what: text, reason: string, isDryRun: flag })),
   told: field(decodeOutbox),
 });
+
+/** A lack of sockets is stored as the kind `too-busy` with its hint, because a reader discards an unknown kind. */
+export const storedIncident = field((value): Incident => {
+  const incident = incidentFields.read(value);
+  const { kind, hint } = incident.finding;
+  return kind === "too-busy" && hint?.type === "shortage" ? withKind(incident, "no-sockets") : incident;
+});
+
+export function storedFormOf(incident: Incident): Incident {
+  return incident.finding.kind === "no-sockets" ? withKind(incident, "too-busy") : incident;
+}
+
+function withKind(incident: Incident, kind: Finding["kind"]): Incident {
+  return { ...incident, finding: { ...incident.finding, kind } };
+}
 
 function readSides(value: unknown): Finding["sides"] {
   const [first, second] = arrayOrEmpty(side).read(value);
