@@ -253,10 +253,17 @@ function findBusyHint(
 function findStallHint(place: Place, issues: readonly LinkIssue[], nodes: SignedLinks["nodes"]): CauseHint | undefined {
   if (place.scope !== "host" && place.scope !== "link") return undefined;
   const delays = issues.filter(({ kind }) => kind === "late-tail" || kind === "slow");
-  const node = place.nodes.find(
-    (name) =>
-      delays.filter((delay) => stallsExplainDelay(delay, nodes.get(name)?.state?.record)).length * 2 > delays.length,
-  );
+  const stalledUsOf = (name: string): number => {
+    const { shareRatio = 0, delayUs = 0 } = nodes.get(name)?.state?.record.stalls ?? {};
+    return shareRatio * delayUs;
+  };
+  // If both ends of a link stall, the one that stalls more is named.
+  const node = place.nodes
+    .toSorted((a, b) => stalledUsOf(b) - stalledUsOf(a))
+    .find(
+      (name) =>
+        delays.filter((delay) => stallsExplainDelay(delay, nodes.get(name)?.state?.record)).length * 2 > delays.length,
+    );
   return node === undefined ? undefined : { type: "stalled", node };
 }
 
