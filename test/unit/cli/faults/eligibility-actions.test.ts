@@ -26,6 +26,17 @@ describe("EligibilityActions", () => {
     expect([await listed(sinceMs), await listed(0)]).toEqual([["eligible"], ["eligible", "ineligible"]]);
   });
 
+  test("names a leading controller by its host", async () => {
+    const lock = { node: "hypercore-ibrl-controller", host: "web-3", eligibility: "on" };
+    const list = new EligibilityActions();
+    await list.read({
+      eligibility: async () => [{ name: "ibrl/v1/placement/dc1/mover", value: Buffer.from(JSON.stringify(lock)) }],
+    });
+    expect(list.lines()).toEqual([
+      "Nomad: the controller on web-3 is the placement leader, with --nomad-eligibility on.",
+    ]);
+  });
+
   test("says who leads, which node is held and what the leader declines, until that changes", async () => {
     const model = new EligibilityModel(5);
     const list = new EligibilityActions();

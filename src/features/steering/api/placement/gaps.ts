@@ -6,8 +6,8 @@ import type { RankStatus } from "../../ranks/rank-status.js";
 import type { KnownJobs, NomadCache } from "./nomad-cache.js";
 
 export const NO_LEADER_GAP =
-  "Without a leader, the history ends with its last entry, and the databases' zones and the reasons why jobs stay are unknown. " +
-  "`hypercore cluster leader` says why none leads.";
+  "Without a leader, this tab cannot tell where the databases are, or why jobs stay. " +
+  "The moves are those that the last leader recorded. `hypercore cluster leader` says why none leads.";
 
 export function nomadGap(what: string, permission: string, { code }: NomadError): string {
   return code === "permission"
