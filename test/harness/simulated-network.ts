@@ -9,6 +9,7 @@ import type { Verified } from "../../src/beacon/records/envelope.js";
 import { isNotInFuture, type NodeState, type SignedLinkReport } from "../../src/beacon/records/record.js";
 import type { NodeView } from "../../src/beacon/trust/node-view.js";
 import { choosePeers } from "../../src/sidecar/probe/peers/choose-peers.js";
+import { findPeerZones } from "../../src/sidecar/probe/peers/peer-zones.js";
 import { HISTORY_STEP_MS, LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
 import { LOSS_WINDOW_PROBES } from "../../src/sidecar/probe/scan/link-estimator.js";
 import { hasStateChanged } from "../../src/sidecar/publish/significance.js";
@@ -17,7 +18,13 @@ import { type Random, seededRandom } from "./seeded-random.js";
 import { SimulatedClocks } from "./simulated-clock.js";
 import type { SimulatedProber } from "./simulated-prober.js";
 import type { SimulatedScans } from "./simulated-scans.js";
-import { asVerified, PUBLISH_INTERVAL_MS, SimulatedSidecar, type StateDirectory } from "./simulated-sidecar.js";
+import {
+  asVerified,
+  EMPTY_DIGEST,
+  PUBLISH_INTERVAL_MS,
+  SimulatedSidecar,
+  type StateDirectory,
+} from "./simulated-sidecar.js";
 import { VirtualTime } from "./virtual-time.js";
 
 /** Describes one round trip that host `from` initiates. Hosts are numbered from 1. */
@@ -237,7 +244,13 @@ export class SimulatedHost {
   peersAt(atMs: number): number[] {
     const { hosts, datacenter: seed } = this.network;
     const members = hosts.filter(({ hasLeft }) => !hasLeft).map(({ name }) => name);
-    const draw = { self: this.name, members, seed, epoch: Math.floor(atMs / EPOCH_MS) };
+    const zones = findPeerZones({
+      self: this.name,
+      digests: new Map(members.map((name) => [name, EMPTY_DIGEST])),
+      signed: new Map(hosts.map(({ name, stateFields }) => [name, stateFields.zone])),
+      isAlive: () => true,
+    });
+    const draw = { self: this.name, members, seed, epoch: Math.floor(atMs / EPOCH_MS), zones };
     const peers = choosePeers(draw, new Map(members.map((name) => [name, undefined])));
     return peers.map((peer) => 1 + hosts.findIndex(({ name }) => name === peer));
   }

@@ -26,7 +26,7 @@ const VALIDITY_MS = 300_000;
  */
 const MAX_SIGNING_PAUSE_MS = 20_000;
 const SETTLED_PROBES = 30;
-const EMPTY_DIGEST: RecordDigest = { keyId: "", contact: "", ports: "", draws: [] };
+export const EMPTY_DIGEST: RecordDigest = { keyId: "", contact: "", ports: "", draws: [] };
 
 /** The contents of the state directory survive a restart. */
 export interface StateDirectory {
@@ -59,7 +59,9 @@ export class SimulatedSidecar {
     const self = {
       nodeRef: { node: name, datacenter: network.datacenter },
       memberAddress: name,
-      newest: undefined,
+      get newest() {
+        return records();
+      },
       published: undefined,
       problems: new OwnProblems(),
       cadence: { publishIntervalMs: PUBLISH_INTERVAL_MS },

@@ -156,13 +156,13 @@ test("service meta: contains the sealed beacon, and meta and tags agree with its
   const state = Service.Meta["ibrl-network"];
   const limitsMs = [1, 5, 20, 50, 100, 200].filter((ms) => (record.latency?.us ?? Infinity) <= ms * 1_000);
   expect(Service.Tags).toEqual([
-    "signed",
+    ...(state === undefined ? [] : [`network-${state}`]),
     Service.Meta["ibrl-class"],
+    "signed",
     "free-10mbit",
     "free-100mbit",
     "free-1gbit",
     ...record.capabilities,
-    ...(state === undefined ? [] : [`network-${state}`]),
     ...limitsMs.map((ms) => `under-${ms}ms`),
     "traefik.enable=false",
   ]);

@@ -32,7 +32,7 @@ const test = testUnless(missing("prometheus", "promtool"));
 
 beforeAll(async () => {
   folder = testRunFolder();
-  cluster = await startTestCluster();
+  cluster = await startTestCluster({ consulConfig: (index) => ({ node_meta: { zone: index < 2 ? "a" : "b" } }) });
   await run(pathOfTool("promtool"), ["check", "rules", join(MONITORING, "alerts.yml")]);
   const { consul, ports } = cluster.nodes[0] as LocalNode;
   // Debian's Prometheus has no Consul discovery, so the targets come from a file, as in docs/how-to/monitor.md.
@@ -105,6 +105,17 @@ test("Prometheus: scrapes all sidecars, each with its links", async () => {
     { timeoutMs: 60_000 },
   );
 }, 130_000);
+
+test("zones: the panels have a line for each pair, and a node with a neighbour has its latency within the zone", async () => {
+  const labelsOf = async (expr: string) =>
+    (await query(expr)).map(({ metric: { instance, zone, peer_zone } }) => instance ?? `${zone} ${peer_zone}`).sort();
+  const panels = dashboardQueries().filter((expr) => expr.includes("peer_zone"));
+  const pairs = ["a a", "a b", "b a"];
+  await eventually(async () => {
+    expect(await Promise.all(panels.map(labelsOf))).toEqual([pairs, pairs]);
+    expect(await labelsOf("hypercore_ibrl_own_zone_latency_seconds > 0 < 1")).toEqual(["node-1", "node-2"]);
+  });
+}, 60_000);
 
 test("dashboard and alerts: every query is valid, and the dashboard's queries return values", async () => {
   const alerts = Array.from(

@@ -23,7 +23,7 @@ const LINES = [
   "silentSinceMs sinceMs size slowPorts slowest source sourcePort state status stuckSender suspects target tcp",
   "tcpPasses tested to told traces trust type undecided unlinked unscanned unsilencedAtMs untilMs upTo uptime usedKbit",
   "usualUs vectorNs verdict waiting wasDegraded wasSilenced watchedHosts what witness witnesses worst writer zone",
-  "zones",
+  "zoneLatencyUs zones",
 ] as const;
 
 type Words<Line> = Line extends `${infer Word} ${infer Rest}` ? Word | Words<Rest> : Line;

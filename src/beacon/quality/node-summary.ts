@@ -6,18 +6,20 @@
  *   fewer than half reply    The values are unknown, so that the node does not look good through one remaining peer.
  *   half or more reply       Unresponsive peers are left out. So are peers with a past outage, unless most had one.
  *
- * Latency and jitter are medians over the peers. Loss counts only if several peers show it, because the loss on a
- * single path belongs to that link and not to either node.
+ * Latency and jitter are medians over the peers (zones/zone-median.ts). Loss counts only if several peers show it,
+ * because the loss on a single path belongs to that link and not to either node.
  */
 import { binomialTail } from "./binomial.js";
-import { omitUndefined } from "../../base/omit-undefined.js";
-import { median, type LinkSummary } from "./statistics.js";
+import type { LinkSummary } from "./statistics.js";
+import { nodeTimes } from "./zones/zone-median.js";
 
 export interface NodeSummary {
   peersProbed: number;
   peersAnswering: number;
   /** The median of the links' median round-trip times. */
   latencyUs?: number;
+  /** The same for the links within the node's own zone. */
+  zoneLatencyUs?: number;
   /** The median of the links' RFC 3550 jitter. */
   jitterUs?: number;
   /** The share of lost probes over all links, except those that lose far more than the others. */
@@ -37,7 +39,10 @@ export function isPeerUnresponsive({ bursts }: Pick<LinkSummary, "bursts">): boo
 }
 
 /** Summarizes a node's links. `links` has one entry for each probed peer that is not known to be dead. */
-export function summarizeNode(links: readonly LinkSummary[]): NodeSummary {
+export function summarizeNode(
+  links: readonly (LinkSummary & { zone?: string | undefined })[],
+  zones: { own?: string | undefined; weights: ReadonlyMap<string, number> } = { weights: new Map() },
+): NodeSummary {
   const probed = links.filter((link) => link.sent > 0);
   const unresponsive = probed.filter(isPeerUnresponsive);
   const responsive = probed.filter((link) => link.received > 0 && !isPeerUnresponsive(link));
@@ -45,10 +50,10 @@ export function summarizeNode(links: readonly LinkSummary[]): NodeSummary {
   if (responsive.length === 0) return unresponsive.length < 2 ? summary : { ...summary, lossRatio: 1 };
   if (responsive.length < unresponsive.length) return summary;
   const steady = responsive.filter(({ bursts }) => bursts.longest < UNRESPONSIVE_AFTER_PROBES);
-  return omitUndefined({
+  const times = responsive.map(({ zone, rtt, jitterUs }) => ({ zone, latencyUs: rtt?.p50Us, jitterUs }));
+  return {
     ...summary,
-    latencyUs: median(responsive.map((link) => link.rtt?.p50Us)),
-    jitterUs: median(responsive.map((link) => link.jitterUs)),
+    ...nodeTimes(times, zones.own, zones.weights),
     // The probes lost since a peer's last reply are left out, because that peer might have just died.
     lossRatio: lossWithoutOutliers(
       (steady.length * 2 >= responsive.length ? steady : responsive).map(({ sent, lost, bursts }) => ({
@@ -56,7 +61,7 @@ export function summarizeNode(links: readonly LinkSummary[]): NodeSummary {
         lost: lost - bursts.open,
       })),
     ),
-  });
+  };
 }
 
 /**

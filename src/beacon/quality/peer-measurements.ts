@@ -1,14 +1,16 @@
 /**
  * Computes each node's reputation, capacity and network values from the signed records of all nodes. A node's latency,
- * jitter and loss are the lower median over its links, so that one bad node does not make its peers look bad. Each link
- * has the worse of its two ends' values. In a cluster of two nodes, the one link counts for both. Pure.
+ * jitter and loss are the lower median over its links, so that one bad node does not make its peers look bad. The times
+ * go by zone (zones/zone-median.ts). Each link has the worse of its two ends' values. In a cluster of two nodes, the one
+ * link counts for both. Pure.
  */
-import { isCurrent, isTrusted, type NetworkValues, type NodeView } from "../trust/node-view.js";
+import { isCurrent, isTrusted, type NodeView } from "../trust/node-view.js";
 import { withCapacities } from "./capacity.js";
 import { type LinkEnd, type LinkView, measuredLinks } from "./links.js";
 import { reputationsFrom, trustedRecords, withReputations } from "./reputation.js";
 import { median } from "./statistics.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
+import { countZones, majorZoneWeights, nodeTimes } from "./zones/zone-median.js";
 import type { ClusterCache } from "./cluster-cache.js";
 
 /** A link needs this many probes in its window before its values count. */
@@ -58,12 +60,26 @@ export function withNetworkValues(
 ): NodeView[] {
   const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
   const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
-  for (const link of links.filter(hasEnoughProbesToJudge)) {
+  const newLinks = new Map<string, LinkView[]>();
+  for (const link of links) {
     // A link to a dead node says nothing about the live end, and the dead node keeps its last values.
     if (link.lossRatio === 1 && (gone.has(link.a.name) || gone.has(link.b.name))) continue;
-    byNode.get(link.a.name)?.push(link);
-    byNode.get(link.b.name)?.push(link);
+    const lists = hasEnoughProbesToJudge(link) ? byNode : newLinks;
+    for (const { name } of [link.a, link.b]) lists.getOrInsert(name, []).push(link);
   }
+  const zones = new Map(views.map(({ name, state }) => [name, state?.record.zone]));
+  const live = views.filter((view) => isTrusted(view.trust) && isCurrent(view));
+  const weights = majorZoneWeights(countZones(live.map(({ name }) => zones.get(name))));
+  const timesOf = (node: string, judged: readonly LinkView[]) => {
+    // After a change of peers, all links to a zone can be new, and that zone must not drop out of the median.
+    const timed = weights.size > 1 ? [...judged, ...(newLinks.get(node) ?? [])] : judged;
+    const peers = timed.map(({ a, b, rtt, jitterUs }) => ({
+      zone: zones.get(a.name === node ? b.name : a.name),
+      latencyUs: rtt?.p50Us,
+      jitterUs,
+    }));
+    return nodeTimes(peers, zones.get(node), weights);
+  };
   // After a restart, a node's first link to count can be the one to a lossy peer, whose fault needs no further probes.
   const mayBePeersLoss = ({ a, b, lossRatio = 0 }: LinkView): boolean =>
     lossRatio > 0 && [a, b].some(({ name }) => (byNode.get(name)?.length ?? 0) > 1);
@@ -71,14 +87,8 @@ export function withNetworkValues(
     const { network: _previous, ...view } = original;
     const own = (isTrusted(view.trust) && byNode.get(view.name)) || [];
     const isUnmeasured = own.length === 0 || (own.length === 1 && own.some(mayBePeersLoss));
-    return isUnmeasured ? view : { network: medianValuesOf(own), ...view };
-  });
-}
-
-function medianValuesOf(links: readonly LinkView[]): NetworkValues {
-  return omitUndefined({
-    latencyUs: median(links.map(({ rtt }) => rtt?.p50Us)),
-    jitterUs: median(links.map(({ jitterUs }) => jitterUs)),
-    lossRatio: median(links.map(({ lossRatio }) => lossRatio)),
+    if (isUnmeasured) return view;
+    const lossRatio = median(own.map((link) => link.lossRatio));
+    return { network: omitUndefined({ ...timesOf(view.name, own), lossRatio }), ...view };
   });
 }

@@ -111,6 +111,8 @@ export function rotationKey({ datacenter, node, epoch, newKey }: KeyRotation): s
 /** The metadata key that holds the signed beacon in base64: at most 468 of the 512 characters that Consul allows. */
 export const SIGNED_BEACON_META_KEY = "ibrl-beacon";
 const META_VERSION = "1";
+/** Consul refuses a service with a longer value. */
+const MAX_META_VALUE_BYTES = 512;
 
 /** A node publishes this rating of its own network, which comes from its own diagnosis. */
 export type NetworkState = "good" | "degraded" | "bad";
@@ -158,18 +160,15 @@ export function serviceMeta(verified: Verified<Beacon>): Record<string, string> 
 }
 
 /**
- * Returns additional tags and metadata with which DNS queries and catalog filters find good nodes. Readers do not
- * compare them with the beacon, because the network state is not signed.
+ * Returns additional metadata with which catalog filters find good nodes. Readers do not compare it with the beacon,
+ * which has neither the network state nor the zone.
  */
-export function networkLabels(
-  beacon: Beacon,
-  state: NetworkState | undefined,
-): { tags: string[]; meta: Record<string, string> } {
-  const classes = latencyLimitTags(beacon);
-  const meta = Object.fromEntries(classes.map((name) => [`ibrl-${name}`, "true"]));
+export function labelMeta(beacon: Beacon, network?: NetworkState, zone?: string): Record<string, string> {
+  const meta = Object.fromEntries(latencyLimitTags(beacon).map((name) => [`ibrl-${name}`, "true"]));
   if (knownPrice(beacon) !== undefined) meta["ibrl-price-set"] = "true";
-  if (state === undefined) return { tags: classes, meta };
-  return { tags: [`network-${state}`, ...classes], meta: { "ibrl-network": state, ...meta } };
+  if (network !== undefined) meta["ibrl-network"] = network;
+  if (zone !== undefined && Buffer.byteLength(zone) <= MAX_META_VALUE_BYTES) meta["ibrl-zone"] = zone;
+  return meta;
 }
 
 function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, string | undefined> {
@@ -185,14 +184,19 @@ function readableMeta({ record, sealed }: Verified<Beacon>): Record<string, stri
   };
 }
 
-/** The tags can be queried through DNS. The tag `signed` proves nothing: readers must still verify the beacon. */
-export function serviceTags(beacon: Beacon): string[] {
+/**
+ * The tags can be queried through DNS. The verdict comes first, because the list in Consul's UI cuts the tags off. The
+ * tag `signed` proves nothing: readers must still verify the beacon.
+ */
+export function serviceTags(beacon: Beacon, network?: NetworkState): string[] {
   const freeKbit = freeBandwidthKbit(beacon) ?? 0;
   return [
-    "signed",
+    ...(network === undefined ? [] : [`network-${network}`]),
     latencyClass(beacon),
+    "signed",
     ...FREE_BANDWIDTH_TAGS.flatMap(([tag, kbit]) => (freeKbit >= kbit ? [tag] : [])),
     ...beacon.capabilities,
+    ...latencyLimitTags(beacon),
   ];
 }
 

@@ -5,7 +5,7 @@
  * never what is trusted.
  *
  * While a node reports active faults, a second key lists the affected peers. From it a node learns of a fault that only
- * its peers can see, such as a closed port.
+ * its peers can see, such as a closed port. A third key names the node's zone, so that every sidecar knows the zones' sizes.
  */
 import { createHash } from "node:crypto";
 import { NODES_PREFIX } from "./consul-documents.js";
@@ -27,6 +27,8 @@ export interface RecordDigest {
   draws: readonly string[];
   /** The hashed name of each peer with which the node reports an active fault. It is absent if there is none. */
   faults?: readonly string[];
+  /** The hashed name of the node's zone. */
+  zone?: string;
 }
 
 /**
@@ -35,6 +37,7 @@ export interface RecordDigest {
  */
 export const DIGEST_SUBPREFIX = "/digest/";
 const DIGEST_NAME_PATTERN = /^([0-9a-f]{16})\.([0-9a-f]{16})\.([0-9a-f]{8})((?:\.[0-9a-f]{16}){0,2})$/;
+const ZONE_NAME_PATTERN = /^zone\.([0-9a-f]{8})$/;
 const FAULTS_NAME_PATTERN = /^faults((?:\.[0-9a-f]{8})+)$/;
 /**
  * The peers with faults are listed in the name of a KV key. This limit keeps that name within the size that readers
@@ -67,6 +70,15 @@ export function faultyPeersKey(record: NodeState): string | undefined {
   return ids.length === 0 ? undefined : `${digestPrefix(record.node)}faults.${ids.join(".")}`;
 }
 
+export function hashZoneName(zone: string): string {
+  return shortHash(zone, 8);
+}
+
+/** Returns the KV key that names the node's zone, or undefined if it has none. */
+export function zoneKey({ node, zone }: NodeState): string | undefined {
+  return zone === undefined ? undefined : `${digestPrefix(node)}zone.${hashZoneName(zone)}`;
+}
+
 export function digestKey({ record, beaconId }: Verified<NodeState>): string {
   const { node, address, probe, scanMtu, workloads = [], draws = [] } = record;
   const ports = [
@@ -85,7 +97,7 @@ export function digestKey({ record, beaconId }: Verified<NodeState>): string {
  */
 export function parseDigests(keys: readonly string[]): Map<string, RecordDigest> {
   const digests = new Map<string, RecordDigest>();
-  const faults = new Map<string, string[]>();
+  const further = new Map<string, Pick<RecordDigest, "faults" | "zone">>();
   for (const key of keys) {
     const at = key.indexOf(DIGEST_SUBPREFIX, NODES_PREFIX.length);
     if (at < 0) continue;
@@ -95,11 +107,10 @@ export function parseDigests(keys: readonly string[]): Map<string, RecordDigest>
       digests.set(node, { keyId, contact, ports, draws: (draws ?? "").split(".").slice(1) });
     else if (name === "") digests.set(node, { keyId: "", contact: "", ports: "", draws: [] });
     const [, ids] = FAULTS_NAME_PATTERN.exec(name) ?? [];
-    if (ids !== undefined) faults.set(node, ids.split(".").slice(1));
+    if (ids !== undefined) further.getOrInsert(node, {}).faults = ids.split(".").slice(1);
+    const [, zone] = ZONE_NAME_PATTERN.exec(name) ?? [];
+    if (zone !== undefined) further.getOrInsert(node, {}).zone = zone;
   }
-  for (const [node, ids] of faults) {
-    const digest = digests.get(node);
-    if (digest !== undefined) digest.faults = ids;
-  }
+  for (const [node, digest] of digests) Object.assign(digest, further.get(node));
   return digests;
 }

@@ -103,6 +103,8 @@ export interface NodeFault {
  */
 export interface NetworkValues {
   latencyUs?: number;
+  /** The median latency to the other nodes of the node's own zone. */
+  zoneLatencyUs?: number;
   jitterUs?: number;
   /** The ratio is between 0 and 1. */
   lossRatio?: number;
@@ -180,10 +182,10 @@ export function effectiveNetworkValues({
   network,
 }: Pick<NodeView, "beacon" | "network">): NetworkValues & { source?: "links" | "own" | "estimated" } {
   if (network !== undefined) return { source: "links", ...network };
-  const { latency, jitterUs, lossRatio } = beacon?.record ?? {};
+  const { latency, zoneLatencyUs, jitterUs, lossRatio } = beacon?.record ?? {};
   const own = beacon === undefined ? undefined : ("own" as const);
   const source = latency?.source === "estimated" ? latency.source : own;
-  return omitUndefined({ latencyUs: latency?.us, jitterUs, lossRatio, source });
+  return omitUndefined({ latencyUs: latency?.us, zoneLatencyUs, jitterUs, lossRatio, source });
 }
 
 /** Returns the zone that the node has signed, or else its presumed one. */

@@ -28,6 +28,8 @@ function metricsNodeJson(view: NodeView) {
     ...nodeIdentityJson(view),
     ageMs: figures.ageMs,
     latency: latencyMs === undefined ? undefined : { ms: latencyMs, source: latencySource },
+    zone: figures.zone,
+    zoneLatency: figures.zoneLatencyMs === undefined ? undefined : { ms: figures.zoneLatencyMs },
     jitter: jitterMs === undefined ? undefined : { ms: jitterMs },
     loss: lossRatio === undefined ? undefined : { ratio: lossRatio },
     /** Says who measured latency, jitter and loss. It is `itself` until another node has measured them. */

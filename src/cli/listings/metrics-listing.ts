@@ -3,8 +3,8 @@
  * scripts can parse it, and adds one line per node with its name and state. An estimated or unmeasured value changes
  * only the text after the label. An untrusted node is shown without a beacon, and the reason goes to stderr.
  *
- * On a terminal the listing also shows the node's name, version and host delay, and marks self-reported values. It
- * shows a default price or reputation as unknown.
+ * On a terminal the listing also shows the node's name, zone, version and host delay, and marks self-reported values.
+ * It shows a default price or reputation as unknown.
  */
 import { isTrusted, type NodeView } from "../../beacon/trust/node-view.js";
 import { nodeDisplayValues } from "../terminal/figures.js";
@@ -75,6 +75,8 @@ export function nodeMetricsLines(view: NodeView, isTerminal: boolean, state?: st
       ? []
       : labelledLines(19, {
           "  Latency:": text(figures.latencyMs, msText, estimated + measured),
+          "  Zone:": isTerminal && figures.zone,
+          "  Within Zone:": isTerminal && figures.zone !== undefined && text(figures.zoneLatencyMs, msText, measured),
           "  Jitter:": text(figures.jitterMs, msText, measured),
           "  Packet Loss:": text(figures.lossRatio, formatPercent, measured),
           "  Host Delay:": isTerminal && figures.hostDelay && formatMedianAndP95(figures.hostDelay) + last,

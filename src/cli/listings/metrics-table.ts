@@ -1,8 +1,8 @@
 /**
  * Renders `cluster metrics` as a table with one row per node. Columns that do not fit are dropped and named below it.
  * `-` marks an unknown value or a default price, `~` an estimate, `*` a self-reported value and `!` a bad value.
- * Parentheses mark the last known values of an unresponsive node. In a pipe, `--format table` omits the STATE and
- * VERSION columns, because scripts read the columns by position.
+ * Parentheses mark the last known values of an unresponsive node. In a pipe, `--format table` omits the state, the
+ * version and the zone's two columns, because scripts read the columns by position.
  */
 import { BAD_LINK_LOSS_RATIO } from "../../beacon/diagnosis/detect/loss.js";
 import { isCurrent, type NodeView } from "../../beacon/trust/node-view.js";
@@ -38,10 +38,12 @@ interface Row extends NodeDisplayValues {
 export const NODE_COLUMNS: Columns<Row> = {
   node: { cell: ({ view }) => view.name, isLeftAligned: true, shrinkOrder: 1 },
   state: STATE_COLUMN,
+  zone: { isLeftAligned: true, dropOrder: 11 },
+  "in zone": { cell: (row) => formatMeasurement(row, row.zoneLatencyMs, formatMs), dropOrder: 12 },
   latency: {
     cell: (row) =>
       formatMeasurement(row, row.latencyMs, (ms) => `${row.latencySource === "estimated" ? "~" : ""}${formatMs(ms)}`),
-    dropOrder: 12,
+    dropOrder: 14,
   },
   jitter: { cell: (row) => formatMeasurement(row, row.jitterMs, formatMs), dropOrder: 7 },
   loss: {
@@ -53,7 +55,7 @@ export const NODE_COLUMNS: Columns<Row> = {
         (ratio) => `${ratio >= BAD_LINK_LOSS_RATIO ? "!" : ""}${write(ratio)}`,
       );
     },
-    dropOrder: 11,
+    dropOrder: 13,
     color: (cell, { state }) => warningMarkColor(cell, state?.tone === "silenced"),
   },
   queue: { cell: (row) => formatCurrentOrLastKnown(row, row.queueDepth, String), dropOrder: 6 },
@@ -105,11 +107,16 @@ export function metricsTable(
   const rows = nodes.map((view, i) => ({ view, nowMs, state: states[i], ...nodeDisplayValues(view) }));
   const allColumns = options.columns === UNLIMITED_WIDTH ? WIDE_COLUMNS : NODE_COLUMNS;
   const internetPrices = rows.flatMap(({ internetPricePerGb }) => internetPricePerGb ?? []);
-  const omitted = [...(isTerminal ? [] : ["state", "version"]), ...(internetPrices.length === 0 ? ["internet"] : [])];
+  const hasZones = isTerminal && new Set(rows.flatMap(({ zone }) => zone ?? [])).size > 1;
+  const omitted = [
+    ...(isTerminal ? [] : ["state", "version"]),
+    ...(hasZones ? [] : ["zone", "in zone"]),
+    ...(internetPrices.length === 0 ? ["internet"] : []),
+  ];
   let laidOut = layOutTable(allColumns, rows, options, omitted);
   for (const gap of ["  ", " "])
     if (laidOut.dropped.some((name) => BEACON_COLUMNS.includes(name)))
-      laidOut = layOutTable(NARROW_COLUMNS, rows, { ...options, gap });
+      laidOut = layOutTable(NARROW_COLUMNS, rows, { ...options, gap }, omitted);
   const has = (sign: string, ...columns: string[]): boolean =>
     columns.some(
       (column) => !laidOut.dropped.includes(column) && laidOut.cells[column]?.some((cell) => cell.includes(sign)),
@@ -118,7 +125,7 @@ export function metricsTable(
     { ...laidOut, hasWideFormat: !isInTop },
     has("~", "latency") && "~ estimated from Consul's coordinates",
     has("!", "loss") && `! too much loss: ${isInTop ? "Enter" : "`hypercore cluster top`"} shows which links`,
-    has("*", "latency", "jitter", "loss", "bandwidth") &&
+    has("*", "in zone", "latency", "jitter", "loss", "bandwidth") &&
       (isTerminal ? "* declared, not measured by others" : "* declared, not measured"),
     has("+", "price") && `+ has prices by destination: the internet costs ${priceRangeText(internetPrices)}`,
     nodes.some((view) => view.beacon !== undefined && !isCurrent(view)) && "( ) last value, not the present one",

@@ -115,6 +115,7 @@ const millisecondsField = {
 /** Nodes can be filtered and sorted by these numeric fields. */
 const NUMBER_FIELDS = {
   latency: { read: ({ latencyMs }) => latencyMs, ...millisecondsField },
+  "zone-latency": { read: ({ zoneLatencyMs }) => zoneLatencyMs, ...millisecondsField },
   jitter: { read: ({ jitterMs }) => jitterMs, ...millisecondsField },
   loss: { read: ({ lossRatio }) => lossRatio, expects: "percent, such as 0.5%", parse: parsePercent },
   queue: { read: ({ queueDepth }) => queueDepth, expects: "a count, such as 10", parse: parseDecimal },
@@ -142,6 +143,13 @@ const booleanField = { values: ["true", "false"], expects: "true or false" };
 const TEXT_FIELDS: Record<string, TextField> = {
   node: { expects: "a node's name or ID", read: ({ name }) => [name], matches: matchesName },
   datacenter: { expects: "a datacenter's name", read: ({ datacenter }) => [datacenter.toLowerCase()] },
+  zone: {
+    expects: "a zone's name",
+    read: (view) => {
+      const { zone } = nodeDisplayValues(view);
+      return zone === undefined ? [] : [zone.toLowerCase()];
+    },
+  },
   capability: { expects: "a capability's name, such as vm", read: (view) => nodeDisplayValues(view).capabilities },
   trust: { values: TRUST_STATES, expects: `one of ${TRUST_STATES.join(", ")}`, read: ({ trust }) => [trust] },
   verified: { ...booleanField, read: ({ trust }) => [String(isTrusted(trust))] },
@@ -229,6 +237,7 @@ export const SORT_KEYS = [
   "loss",
   "bandwidth",
   "uptime",
+  "zone-latency",
 ] as const;
 export type SortKey = (typeof SORT_KEYS)[number];
 

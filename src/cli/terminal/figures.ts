@@ -29,6 +29,9 @@ export function nodeDisplayValues(view: NodeView) {
     publicKey: beacon?.key.hex,
     latencyMs: divideIfKnown(network.latencyUs, 1_000),
     latencySource: network.latencyUs === undefined ? undefined : latencySource,
+    zone: state?.zone,
+    /** The latency to the other nodes of the same zone. */
+    zoneLatencyMs: divideIfKnown(network.zoneLatencyUs, 1_000),
     /** Says who measured latency, jitter and loss: other nodes, only the node itself, or nobody (undefined). */
     measuredBy: source === "links" ? ("others" as const) : isSelfReported ? ("itself" as const) : undefined,
     jitterMs: divideIfKnown(network.jitterUs, 1_000),

@@ -20,6 +20,8 @@ interface Column {
   /** The width fits most values, so that an update moves no column. The last column has none and takes the rest. */
   widthRem?: number;
   isNumber?: true;
+  /** True if the column is shown only in a cluster with several zones. */
+  needsZones?: true;
 }
 
 const textOrDash = <T,>(value: T | undefined, write: (value: T) => string): string =>
@@ -29,7 +31,7 @@ const textOrDash = <T,>(value: T | undefined, write: (value: T) => string): stri
 function numberColumn({
   write,
   ...column
-}: Pick<Column, "name" | "widthRem"> & {
+}: Pick<Column, "name" | "widthRem" | "needsZones"> & {
   value: (node: PageNode) => number | undefined;
   write: (value: number, node: PageNode) => string;
 }): Column {
@@ -50,6 +52,14 @@ const COLUMNS: readonly Column[] = [
         .join(", "),
     widthRem: 12,
   },
+  { name: "zone", value: ({ zone }) => zone, text: ({ zone }) => zone ?? "–", widthRem: 6, needsZones: true },
+  numberColumn({
+    name: "in zone",
+    value: ({ zoneLatencyUs }) => zoneLatencyUs,
+    write: compactLatencyText,
+    widthRem: 5.5,
+    needsZones: true,
+  }),
   numberColumn({
     name: "latency",
     value: ({ latencyUs }) => latencyUs,
@@ -88,13 +98,10 @@ const filter = signal("");
 export function Nodes() {
   const { by, isDown } = sortOrder.value;
   const { nodes: all = [] } = cluster.value ?? {};
+  const hasZones = new Set(all.flatMap(({ zone }) => zone ?? [])).size > 1;
+  const columns = COLUMNS.filter(({ needsZones }) => hasZones || !needsZones);
   const found = all.filter((node) =>
-    matches(filter.value, [
-      ...COLUMNS.map(({ text }) => text(node)),
-      node.datacenter,
-      node.zone,
-      ...(node.capabilities ?? []),
-    ]),
+    matches(filter.value, [...COLUMNS.map(({ text }) => text(node)), node.datacenter, ...(node.capabilities ?? [])]),
   );
   const table = useRef<HTMLTableElement>(null);
   const nodes = useStableOrder(found, table.current);
@@ -105,13 +112,13 @@ export function Nodes() {
       <div class="wide">
         <table ref={table}>
           <colgroup>
-            {COLUMNS.map(({ name, widthRem }) => (
+            {columns.map(({ name, widthRem }) => (
               <col key={name} style={widthRem === undefined ? {} : { width: `${widthRem}rem` }} />
             ))}
           </colgroup>
           <thead>
             <tr>
-              {COLUMNS.map(({ name, isNumber }) => (
+              {columns.map(({ name, isNumber }) => (
                 <th
                   key={name}
                   scope="col"
@@ -129,7 +136,7 @@ export function Nodes() {
           <tbody>
             {rows.map((node) => (
               <tr key={node.name} class={node.isCurrent ? "" : "last"}>
-                {COLUMNS.map(({ name, text, isNumber }) => (
+                {columns.map(({ name, text, isNumber }) => (
                   <td
                     key={name}
                     class={isNumber === true ? "number" : name === "state" && stateText(node)[1] ? "bad" : ""}

@@ -150,7 +150,7 @@ export class LocalNodeReader implements NodeReader {
    */
   #networkQuality({ own, estimate }: Partial<CoordinateReading> = {}): Pick<
     Readings,
-    "latency" | "jitterUs" | "lossRatio" | "coordinate"
+    "latency" | "zoneLatencyUs" | "jitterUs" | "lossRatio" | "coordinate"
   > {
     const summary = this.deps.probeSummary();
     if (summary !== undefined) this.deps.logger.debug({ reading: "probes", value: summary }, "reading");
@@ -159,6 +159,7 @@ export class LocalNodeReader implements NodeReader {
     return omitUndefined({
       coordinate: own && toRecordCoordinate(own),
       latency: us === undefined ? undefined : ({ us: wholeUs(us), source } as const),
+      zoneLatencyUs: summary?.zoneLatencyUs === undefined ? undefined : wholeUs(summary.zoneLatencyUs),
       jitterUs: summary?.jitterUs === undefined ? undefined : wholeUs(summary.jitterUs),
       lossRatio: summary?.lossRatio,
     });

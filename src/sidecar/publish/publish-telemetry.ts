@@ -35,10 +35,11 @@ export class PublishTelemetry {
 
   measured(readings: Readings, { beacon, state }: SignedRecords, cadence: Cadence): void {
     const { metrics, logger } = this.runtime;
-    const { epoch, sequence, latency } = beacon.record;
+    const { epoch, sequence, latency, zoneLatencyUs } = beacon.record;
     metrics.epoch.set(epoch);
     metrics.sequence.set(sequence);
     metrics.setLatency(latency);
+    metrics.ownZoneLatency.set(zoneLatencyUs && zoneLatencyUs / 1e6);
     metrics.serfQueueDepth.set(readings.serfQueueDepth);
     metrics.workloadCount.set(readings.workloads?.length);
     metrics.kvPeriod.set(cadence.publishIntervalMs / 1_000);

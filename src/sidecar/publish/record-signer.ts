@@ -2,8 +2,16 @@
  * Signs this node's readings as one beacon and one state, with the same epoch and sequence number. Each record is
  * verified at once, so that the node never publishes what its peers would reject.
  */
-import { BEACON, verifyRecord, type Purpose, signRecord, STATE, type Verified } from "../../beacon/records/envelope.js";
-import type { NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
+import {
+  BEACON,
+  RecordSizeError,
+  verifyRecord,
+  type Purpose,
+  signRecord,
+  STATE,
+  type Verified,
+} from "../../beacon/records/envelope.js";
+import type { Beacon, NodeState, ProofReference, RecordHeader } from "../../beacon/records/record.js";
 import { attachWorkloadBatches } from "../../beacon/records/consul-documents.js";
 import { encodeBatches, batchReferences } from "../../beacon/records/codecs/workload-codec.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
@@ -71,9 +79,20 @@ export class RecordSigner {
     if (names !== undefined) state.batches = names;
     else if (withRunRecords !== undefined) state.workloads = withRunRecords;
     return {
-      beacon: this.#signAndVerify(BEACON, { declaredReputation: this.declaredReputation, ...header, ...summary }),
+      beacon: this.#signBeacon({ declaredReputation: this.declaredReputation, ...header, ...summary }),
       state: this.#withWorkloads(this.#signAndVerify(STATE, state), batches),
     };
+  }
+
+  /** A beacon at its size limit goes without the latency within the zone, which readers also get from the links. */
+  #signBeacon(beacon: Beacon): Verified<Beacon> {
+    try {
+      return this.#signAndVerify(BEACON, beacon);
+    } catch (error) {
+      const { zoneLatencyUs, ...shorter } = beacon;
+      if (!(error instanceof RecordSizeError) || zoneLatencyUs === undefined) throw error;
+      return this.#signAndVerify(BEACON, shorter);
+    }
   }
 
   #withWorkloads(signed: Verified<NodeState>, batches: readonly Uint8Array[]): Verified<NodeState> {

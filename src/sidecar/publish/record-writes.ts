@@ -282,10 +282,10 @@ export class RecordWrites {
 
   async #register(beacon: Verified<Beacon>, reason: WriteReason, signal: AbortSignal): Promise<void> {
     const { self, diagnosis } = this.deps;
+    const node = { address: self.node?.address ?? "", zone: self.records?.state.record.zone };
     const write = () =>
       this.#serviceThrottle.write(beacon.record, self.cadence.publishIntervalMs * BEACON_INTERVAL_FACTOR, async () => {
-        if (await this.#registration.register(beacon, diagnosis.current, self.node?.address ?? "", signal))
-          self.writeBudget.addDebt(1);
+        if (await this.#registration.register(beacon, diagnosis.current, node, signal)) self.writeBudget.addDebt(1);
       });
     await this.#writeAndReportOutcome("service", signal, write, reason);
   }

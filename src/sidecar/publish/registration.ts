@@ -9,7 +9,7 @@ import {
   CHECK_ID,
   SIGNED_BEACON_META_KEY,
   NETWORK_CHECK_ID,
-  networkLabels,
+  labelMeta,
   SERVICE_NAME,
   serviceMeta,
   serviceTags,
@@ -67,7 +67,7 @@ export class Registration {
   async register(
     beacon: Verified<Beacon>,
     network: OwnNetworkDiagnosis | undefined,
-    address: string,
+    { address, zone }: { address: string; zone: string | undefined },
     signal: AbortSignal,
   ): Promise<boolean> {
     const shown = networkCheck(network, beacon.record, this.#registeredCheck);
@@ -76,14 +76,13 @@ export class Registration {
     const hasNews =
       isChanged || noted.queueDepth !== beacon.record.queueDepth || differsNoticeably(noted, beacon.record);
     this.#notedBeacon = hasNews ? beacon.record : noted;
-    const labels = networkLabels(beacon.record, shown.state);
     const service: ServiceRegistration = {
       id: SERVICE_NAME,
       name: SERVICE_NAME,
       address,
       port: this.grpcPort(address),
-      tags: [...serviceTags(beacon.record), ...labels.tags, NO_TRAEFIK_TAG],
-      meta: { ...serviceMeta(beacon), ...labels.meta },
+      tags: [...serviceTags(beacon.record, shown.state), NO_TRAEFIK_TAG],
+      meta: { ...serviceMeta(beacon), ...labelMeta(beacon.record, shown.state, zone) },
       check: {
         id: CHECK_ID,
         name: "IBRL sidecar",

@@ -15,7 +15,7 @@ import type { Verified } from "../../beacon/records/envelope.js";
 import type { NodeState } from "../../beacon/records/record.js";
 import type { CallOptions, ConsulApi, KvOperation } from "../../agents/consul/api.js";
 import { applyInOrder, deleteOperations } from "../../agents/consul/kv-transactions.js";
-import { digestKey, digestPrefix, faultyPeersKey } from "../../beacon/records/record-digest.js";
+import { digestKey, digestPrefix, faultyPeersKey, zoneKey } from "../../beacon/records/record-digest.js";
 import { undefinedOnError } from "../../agents/agent-error.js";
 
 export class StateWriter {
@@ -76,8 +76,9 @@ export class DigestWriter {
 
   /** Returns the KV operations that bring the digest keys up to date with this state. Rejects with ConsulError. */
   async planUpdate(state: Verified<NodeState>, options: CallOptions = {}): Promise<KvOperation[]> {
-    const keys = [digestKey(state), faultyPeersKey(state.record)].filter((key) => key !== undefined);
-    const stored = await this.#listDigestKeys(state.record.node, options);
+    const { record } = state;
+    const keys = [digestKey(state), faultyPeersKey(record), zoneKey(record)].filter((key) => key !== undefined);
+    const stored = await this.#listDigestKeys(record.node, options);
     const added = keys.filter((key) => !stored.includes(key)).map((key) => ({ set: key, value: "" }));
     return [...added, ...deleteOperations(stored.filter((old) => !keys.includes(old)))];
   }

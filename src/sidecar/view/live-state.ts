@@ -171,6 +171,7 @@ function toPageNode(view: NodeView, evidence: readonly Evidence[]) {
     /** The node signed the newer of its two records at this Unix time. */
     signedAtMs: record && Math.max(record.issuedAtMs, state?.issuedAtMs ?? 0),
     latencyUs: network.latencyUs,
+    zoneLatencyUs: network.zoneLatencyUs,
     isEstimated: network.source === "estimated" ? true : undefined,
     jitterUs: network.jitterUs,
     lossRatio: network.lossRatio,

@@ -205,6 +205,7 @@ export class PeerRecords {
       const hasChanged =
         entry.digest.keyId !== digest.keyId ||
         entry.digest.contact !== digest.contact ||
+        entry.digest.zone !== digest.zone ||
         entry.digest.draws.join() !== digest.draws.join();
       return (
         hasChanged ||

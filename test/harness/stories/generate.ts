@@ -160,7 +160,10 @@ function drawPlace(random: Random, cast: Cast, faults: readonly Fault[]): Place 
   const free = cast.healthy.filter((host) => !taken.includes(host));
   if (free.length < 2) return undefined;
   const from = pick(random, free);
-  const peers = new SimulatedNetwork(cast.size, cast.seed).host(from).peers.filter((peer) => free.includes(peer));
+  const network = new SimulatedNetwork(cast.size, cast.seed);
+  for (const { number, stateFields } of cast.groups?.label === "zone" ? network.hosts : [])
+    stateFields.zone = `group-${groupOf(omitUndefined(cast), number)}`;
+  const peers = network.host(from).peers.filter((peer) => free.includes(peer));
   return peers.length === 0 ? undefined : { scope, hosts: [from, pick(random, peers)] };
 }
 

@@ -73,6 +73,8 @@ export const beaconFields = {
   capabilities: { ...capabilitiesField, wire: "" },
   /** The round-trip time is either measured by the node's probes or estimated from Consul's network coordinates. */
   latency: allOrNone({ us: int(MAX_RTT_US), source: numericEnum(["measured", "estimated"]) }, "latency_"),
+  /** The measured latency to the other nodes of the node's own zone. */
+  zoneLatencyUs: { ...optional(int(MAX_RTT_US)), copy: "ibrl-zone-latency-us" },
   jitterUs: { ...optional(int(MAX_RTT_US)), copy: "ibrl-jitter-us" },
   /** The ratio is between 0 and 1, in steps of 1e-6. */
   lossRatio: { ...optional(ratio("loss_ppm")), copy: "ibrl-loss-ppm" },

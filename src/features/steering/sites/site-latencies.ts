@@ -5,6 +5,7 @@
  */
 import { groupByKey } from "../../../base/group-by.js";
 import { median } from "../../../beacon/quality/statistics.js";
+import { weightedMedianUs, zoneWeight } from "../../../beacon/quality/zones/zone-median.js";
 import { guessZones } from "./guessed-zones.js";
 import type { LossyBoundary } from "./lossy-zones.js";
 import { type TimedLink, withEstimatedExactTimes } from "./mixed-clocks.js";
@@ -16,8 +17,6 @@ const JOIN_RTT_US = 2_000;
 const LEAVE_RTT_US = 3_000;
 /** A link that takes this much longer than twice its sites' median is slow itself, and keeps its own value. */
 const OUTLIER_MARGIN_US = 5_000;
-/** A site weighs as much as the largest if it has this share of its nodes, or only one node fewer. */
-const EQUAL_SIZE_SHARE = 0.75;
 /**
  * A site keeps its latency until that changes by more than this share. A rule such as `max_latency_ms` has no hysteresis,
  * so each new sample of links could otherwise refuse or admit a whole site that is near the limit.
@@ -101,7 +100,7 @@ export function findSites(inputs: SiteInputs, before?: Sites): Sites {
   for (const site of sites) measureSite(site, byNode, probed, minUs);
   for (const site of sites) site.fartherZones = fartherZones(site, before);
   const weights = weightsOf(sites);
-  for (const site of sites) site.medianUs = withDeadband(weightedMedianUs(site, weights), site, before);
+  for (const site of sites) site.medianUs = withDeadband(medianOverSitesUs(site, weights), site, before);
   return {
     of: (node) => byNode.get(node),
     largestIn: (zone) => {
@@ -194,14 +193,13 @@ function fartherZones(home: Site, before: Sites | undefined): Set<string | undef
   return farther;
 }
 
-/** Sites of nearly equal size weigh the same, so that a node that comes or goes makes none of them the majority. */
+/** A site weighs as a zone does, unless it is a single slow node. */
 function weightsOf(sites: readonly Site[]): Map<Site, number> {
   const largest = Math.max(...sites.map(({ nodes }) => nodes.length));
-  const isNearlyLargest = ({ nodes }: Site) => nodes.length >= Math.min(largest - 1, EQUAL_SIZE_SHARE * largest);
   const isSlowNode = (site: Site) =>
     site.nodes.length === 1 &&
     (site.zone === undefined || sites.some((other) => other !== site && other.zone === site.zone));
-  return new Map(sites.map((site) => [site, isNearlyLargest(site) && !isSlowNode(site) ? largest : site.nodes.length]));
+  return new Map(sites.map((site) => [site, isSlowNode(site) ? 1 : zoneWeight(site.nodes.length, largest)]));
 }
 
 function withDeadband(nowUs: number | undefined, { nodes }: Site, before: Sites | undefined): number | undefined {
@@ -210,15 +208,10 @@ function withDeadband(nowUs: number | undefined, { nodes }: Site, before: Sites 
   return Math.abs(nowUs - formerUs) <= DEADBAND_SHARE * formerUs ? formerUs : nowUs;
 }
 
-function weightedMedianUs(site: Site, weights: ReadonlyMap<Site, number>): number | undefined {
+function medianOverSitesUs(site: Site, weights: ReadonlyMap<Site, number>): number | undefined {
   const values = [...site.rttUsTo]
-    .map(([other, rttUs]) => ({ other, rttUs, weight: weights.get(other) as number }))
+    .map(([other, us]) => ({ other, us, weight: weights.get(other) as number }))
     // A single node's distance from itself says nothing.
     .filter(({ other, weight }) => other !== site || weight > 1);
-  let remaining = values.reduce((sum, { weight }) => sum + weight, 0) / 2;
-  for (const { rttUs, weight } of values.sort((a, b) => a.rttUs - b.rttUs)) {
-    remaining -= weight;
-    if (remaining <= 0) return rttUs;
-  }
-  return undefined;
+  return weightedMedianUs(values);
 }

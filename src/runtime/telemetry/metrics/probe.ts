@@ -1,5 +1,6 @@
 /** Declares the metrics of sidecar/probe/: the probes that this node sends and replies to, and their results. */
 import type { Registry } from "prom-client";
+import type { ZoneLinks } from "../../../beacon/quality/zones/zone-links.js";
 import { metricFactories } from "../metric-factories.js";
 
 /** The reflector (stamp/reflector.ts) drops a probe for one of these reasons. A test keeps the two lists equal. */
@@ -27,6 +28,18 @@ export function createProbeMetrics(registry: Registry) {
       'peer, and "from" for packets from the peer.',
     "peer",
     "direction",
+  );
+  const zoneLatency = gaugeBy(
+    "hypercore_ibrl_zone_latency_seconds",
+    "Median round-trip time from this node to its peers in each zone. The zone of a node without one is none.",
+    "zone",
+    "peer_zone",
+  );
+  const zoneLoss = gaugeBy(
+    "hypercore_ibrl_zone_loss_ratio",
+    "Median round-trip loss of this node's links to each zone, from 0 to 1.",
+    "zone",
+    "peer_zone",
   );
 
   return {
@@ -101,6 +114,16 @@ export function createProbeMetrics(registry: Registry) {
         if (latencyS !== undefined) linkLatency.set({ peer }, latencyS);
         linkLoss.set({ peer, direction: "to" }, lostTo);
         linkLoss.set({ peer, direction: "from" }, lostFrom);
+      }
+    },
+    /** Replaces the samples of all zones. */
+    setZoneLinks: (pairs: readonly ZoneLinks[]) => {
+      zoneLatency.reset();
+      zoneLoss.reset();
+      for (const { zone = "none", peerZone = "none", latencyUs, lossRatio } of pairs) {
+        const labels = { zone, peer_zone: peerZone };
+        if (latencyUs !== undefined) zoneLatency.set(labels, latencyUs.median / 1e6);
+        if (lossRatio !== undefined) zoneLoss.set(labels, lossRatio.median);
       }
     },
     probePeers: gauge(

@@ -55,6 +55,10 @@ export function createPublishMetrics(registry: Registry) {
         else latency.remove({ source });
       }
     },
+    ownZoneLatency: gauge(
+      "hypercore_ibrl_own_zone_latency_seconds",
+      "This node's self-reported latency within its own zone.",
+    ),
     epoch: gauge("hypercore_ibrl_epoch", "This node's epoch, a counter that increases each time the sidecar starts."),
     sequence: gauge(
       "hypercore_ibrl_sequence",

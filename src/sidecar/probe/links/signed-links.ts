@@ -6,6 +6,7 @@ import { type NodeSummary, summarizeNode, isPeerUnresponsive } from "../../../be
 import { currentValuesOf } from "../../../beacon/diagnosis/detect/present.js";
 import { areTimesExact, type CountedProbe } from "../../../beacon/diagnosis/detect/probes.js";
 import { peerScoreFromReport } from "../../../beacon/quality/reputation.js";
+import { summarizeByZone, type ZoneLinks } from "../../../beacon/quality/zones/zone-links.js";
 import {
   type CurrentLinkValues,
   type LinkFault,
@@ -142,17 +143,48 @@ export class SignedLinks {
       ({ peer, measured }) => !isPeerUnresponsive(measured.summary) || this.deps.peerRecords.isAlive(peer.name),
     );
     // If all peers seem dead, none is ignored, because this node might be the one that is cut off.
-    const summary = summarizeNode((alive.length > 0 ? alive : links).map(({ measured }) => measured.summary));
+    const { zones } = this.known;
+    const counted = (alive.length > 0 ? alive : links).map(({ peer, measured }) => ({
+      ...measured.summary,
+      zone: zones.byNode.get(peer.name),
+    }));
+    const summary = summarizeNode(counted, zones);
     const monoMs = this.deps.clock.monoMs();
     const { peersProbed, peersAnswering } = summary;
     const isSpoilt = this.#hostDelay.fields.hostDelay === undefined && this.stallMonitor.hasLongStall(monoMs);
     // A stall delays replies, but does not explain why no peer replies at all. A node that is cut off still signs its loss.
     if (isSpoilt) return peersAnswering === 0 ? summary : { peersProbed, peersAnswering };
-    if (summary.lossRatio !== undefined) this.#lastMeasuredSummary = { summary, monoMs };
+    if (summary.lossRatio !== undefined && !this.#isAwaitingZone(counted))
+      this.#lastMeasuredSummary = { summary, monoMs };
     // If most peers stop replying at once, the earlier values apply until Consul can tell whether those peers are dead.
     if (this.#lastMeasuredSummary === undefined || monoMs - this.#lastMeasuredSummary.monoMs > SUMMARY_HOLD_MS)
       return summary;
     return { ...this.#lastMeasuredSummary.summary, peersProbed, peersAnswering };
+  }
+
+  /** Returns true in the seconds after a change of peers in which all links to a zone still lack their first probe. */
+  #isAwaitingZone(links: readonly { zone: string | undefined; sent: number }[]): boolean {
+    const { known, deps } = this;
+    const probed = new Set(links.filter(({ sent }) => sent > 0).map(({ zone }) => zone));
+    return [...known.linked].some((key) => {
+      const name = known.get(key)?.name ?? "";
+      const zone = known.zones.byNode.get(name);
+      return zone !== undefined && !probed.has(zone) && deps.peerRecords.isAlive(name);
+    });
+  }
+
+  /** Summarizes the present values of this node's own links by the zone of the peer. Links to dead peers count too. */
+  byZone(): ZoneLinks[] {
+    const { linked, dead, ownZone: zone } = this.known;
+    return summarizeByZone(
+      (this.deps.prober.report?.outgoing ?? []).flatMap((measured) => {
+        const peer = linked.has(measured.id) || dead.has(measured.id) ? this.known.get(measured.id) : undefined;
+        if (peer === undefined || this.#isSilenceExpected(peer.key)) return [];
+        const present = this.#currentValues(peer.name, measured);
+        if (present === undefined) return [];
+        return { zone, peerZone: peer.zone, latencyUs: present.rtt?.p50Us, lossRatio: present.lossRatio };
+      }),
+    );
   }
 
   /** The log also knows what the links showed before a restart. Its peers are identified by name. */

@@ -9,7 +9,11 @@
  *
  * A quarter of the peers are near ones: the nearest among those of recent samples. This needs no list of all
  * coordinates.
+ *
+ * A node's latency must not depend on the draw, so in a cluster with zones the sample is stratified: it has two peers
+ * in the own zone and in each major one. They take the places of the peers that were drawn last.
  */
+import type { PeerZones } from "./peer-zones.js";
 
 export interface PeerSamplingParams {
   self: string;
@@ -21,6 +25,7 @@ export interface PeerSamplingParams {
   epoch: number;
   /** How many peers to probe. The default is 8. */
   count?: number;
+  zones?: PeerZones;
 }
 
 export const DEFAULT_PEER_COUNT = 8;
@@ -38,6 +43,10 @@ const RECENT_RING_ORDERINGS = 4;
 const SPARE_HASH_RINGS = 8;
 /** The search for peers gives up after trying this many hash rings for each wanted peer. */
 const MAX_RINGS_PER_PEER = 50;
+/** The lower median of two links is the better one, so one far peer or bad link does not change a zone's figure. */
+const PEERS_PER_ZONE = 2;
+/** The nodes of each zone have this many hash rings of their own, because the others rarely lead into a small zone. */
+const ZONE_HASH_RINGS = 4;
 const { imul } = Math;
 
 /**
@@ -67,12 +76,35 @@ export function choosePeers(draw: PeerSamplingParams, usable: ReadonlyMap<string
   for (const { name } of near.sort((a, b) => a.us - b.us || (a.name < b.name ? -1 : 1)).slice(0, count - chosen.size))
     chosen.add(name);
   fill(count);
-  return [...chosen].sort();
+  return withEachZone(draw, [...chosen], others).sort();
+}
+
+/**
+ * Replaces peers of `drawn` until each zone has its share. With more than four zones there is room for only one peer in
+ * some, and with more than eight for none. The first peer always stays, so that every node is probed.
+ */
+function withEachZone(draw: PeerSamplingParams, drawn: string[], usable: ReadonlySet<string>): string[] {
+  const { zones } = draw;
+  if (zones === undefined || zones.weights.size === 0) return drawn;
+  const neighbours = [...recentRingNeighbours(draw), ...zoneRingNeighbours(draw)];
+  const candidates = new Set([...drawn, ...neighbours.map(({ next }) => next).filter((name) => usable.has(name))]);
+  const wanted = [...Map.groupBy(candidates, (name) => zones.byNode.get(name))]
+    .filter(([zone]) => zone !== undefined && (zone === zones.own || zones.weights.has(zone)))
+    .sort(([a], [b]) => Number(b === zones.own) - Number(a === zones.own));
+  const inTurn = Array.from({ length: PEERS_PER_ZONE }, (_, turn) => wanted.flatMap(([, names]) => names[turn] ?? []));
+  return [...new Set([...drawn.slice(0, 1), ...inTurn.flat(), ...drawn])].slice(0, drawn.length);
 }
 
 /** Returns the nodes that `self` might probe, and the nodes that might probe `self`. */
 export function possiblePeers(draw: PeerSamplingParams): Set<string> {
-  return new Set(recentRingNeighbours(draw).flatMap(({ next, previous }) => [next, previous]));
+  const neighbours = [...recentRingNeighbours(draw), ...zoneRingNeighbours(draw)];
+  return new Set(neighbours.flatMap(({ next, previous }) => [next, previous]));
+}
+
+function zoneRingNeighbours(draw: PeerSamplingParams): RingNeighbours[] {
+  const members = draw.zones?.mates ?? [];
+  if (members.length < 2) return [];
+  return Array.from({ length: ZONE_HASH_RINGS }, (_, ring) => findRingNeighbours({ ...draw, members }, ring, 0));
 }
 
 /** Returns the neighbours of `self` in every hash ring, in each of the ring's recent orderings. */

@@ -15,6 +15,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { Self } from "../../self/self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import { type PeerSamplingParams, possiblePeers } from "./choose-peers.js";
+import { findPeerZones, NO_ZONES } from "./peer-zones.js";
 import type { AgreedKeys } from "../probe-keys.js";
 import type { Prober } from "../thread/prober.js";
 
@@ -23,6 +24,7 @@ export interface ProbePeer {
   key: string;
   name: string;
   contact: ProbeContact;
+  zone?: string;
   /**
    * The HMAC keys shared with the peer. They are absent if its probing key is invalid, and it is then neither probed
    * nor answered.
@@ -78,6 +80,7 @@ export class KnownPeers {
    * reports it alive.
    */
   dead: ReadonlySet<string> = new Set();
+  zones = NO_ZONES;
   /** An unresponsive peer stays in this map, so that it is still probed. */
   #byKey = new Map<string, ProbePeer>();
   /** The nodes whose records this node reads, because it might probe them or be probed by them. */
@@ -94,6 +97,10 @@ export class KnownPeers {
 
   all(): ProbePeer[] {
     return [...this.#byKey.values()];
+  }
+
+  get ownZone(): string | undefined {
+    return this.deps.self.newest?.state.record.zone;
   }
 
   /** Looks a peer up by its full public key in hex. */
@@ -153,6 +160,7 @@ export class KnownPeers {
       count,
       seed: self.nodeRef?.datacenter ?? "",
       epoch: Math.floor(clock.nowMs() / SAMPLE_EPOCH_MS),
+      zones: this.zones,
     };
   }
 
@@ -178,6 +186,8 @@ export class KnownPeers {
     this.#unknownSenderProbes = unknown + otherKey;
     await peerRecords.list(signal);
     if (hasUnknownSender) peerRecords.retry();
+    // The possible peers include neighbours in the own zone, which the new list can have changed.
+    this.#findZones();
     this.#possiblePeerNames = this.#findPossiblePeers();
     await this.#readRecords(signal);
     this.#rebuildPeers();
@@ -211,11 +221,23 @@ export class KnownPeers {
         sameKeyPeer === undefined || (!peerRecords.isAlive(sameKeyPeer.name) && peerRecords.isAlive(record.node));
       if (peer !== undefined && takesKey) this.#byKey.set(key.hex, peer);
     }
+    this.#findZones();
+  }
+
+  #findZones(): void {
+    const { self, peerRecords } = this.deps;
+    const own = self.nodeRef?.node ?? "";
+    this.zones = findPeerZones({
+      self: own,
+      digests: peerRecords.nodes ?? new Map(),
+      signed: new Map([...this.all().map(({ name, zone }) => [name, zone] as const), [own, this.ownZone]]),
+      isAlive: (node) => peerRecords.isAlive(node),
+    });
   }
 
   #buildPeer(
     key: string,
-    { node, probe, coordinate, draws, scanMtu, isDrained }: NodeState,
+    { node, probe, coordinate, draws, scanMtu, isDrained, zone }: NodeState,
     before?: ProbePeer,
   ): ProbePeer | undefined {
     if (probe === undefined) return undefined;
@@ -224,6 +246,7 @@ export class KnownPeers {
       key,
       name: node,
       contact: probe,
+      zone,
       keys: before?.contact.publicKey === probe.publicKey ? before.keys : this.deps.deriveKeys(node, probe.publicKey),
       estimateUs: own && coordinate && coordinateDistanceUs(own, coordinate),
       draws,

@@ -34,7 +34,7 @@ export interface ProbePlan<P> {
 
 export function planProbes<P extends PeerStatus>(
   peers: readonly P[],
-  sampling: Required<PeerSamplingParams>,
+  sampling: PeerSamplingParams & { count: number },
 ): ProbePlan<P> {
   const usable = usablePeers(peers);
   const sampled = choosePeers(sampling, new Map(usable.map(({ name, estimateUs }) => [name, estimateUs])));

@@ -44,6 +44,18 @@ describe("metricsTable", () => {
     expect(metricsTable([view], pipe)).toMatch(row);
   });
 
+  test("shows the zone and the latency within it if there are several zones, but not in a pipe", () => {
+    const zoned = ["eu-1a", "eu-1b"].map((zone, i) =>
+      linkedView(i + 1, [], { zone }, { network: { latencyUs: 480, zoneLatencyUs: 20 + i } }),
+    );
+    const terminal = { columns: 80, color: false };
+    expect(metricsTable(zoned, terminal)).toMatch(
+      /ZONE +IN ZONE +LATENCY.*\n.* eu-1a +0\.020 ms +0\.48 ms.*\n.* eu-1b +0\.021 ms/,
+    );
+    expect(metricsTable(zoned, pipe)).not.toContain("ZONE");
+    expect(metricsTable(zoned.slice(1), terminal)).not.toMatch(/zone/i);
+  });
+
   test("shows all columns in a pipe, aligned by display width", () => {
     expect(metricsTable(nodes, pipe)).toBe(
       [

@@ -25,6 +25,7 @@ const pool: readonly NodeView[] = [
       key: i + 1,
       beacon: {
         latency: { us: (i % 4) * 10_000, source: i % 2 === 0 ? "measured" : "estimated" },
+        zoneLatencyUs: (i % 5) * 10,
         jitterUs: (i % 3) * 1_000,
         lossRatio: (i % 5) / 100,
         queueDepth: i % 4,
@@ -48,6 +49,7 @@ const pool: readonly NodeView[] = [
 const someNodes = fc.shuffledSubarray([...pool]);
 const RANK: Record<Exclude<SortKey, "name">, (f: NodeDisplayValues) => number | undefined> = {
   latency: (f) => f.latencyMs,
+  "zone-latency": (f) => f.zoneLatencyMs,
   jitter: (f) => f.jitterMs,
   loss: (f) => f.lossRatio,
   queue: (f) => f.queueDepth,

@@ -1,5 +1,4 @@
 import type { LinkIssue } from "../../../../src/beacon/diagnosis/link-issue.js";
-import { networkLabels } from "../../../../src/beacon/records/consul-documents.js";
 import type { Beacon, NodeState } from "../../../../src/beacon/records/record.js";
 import { digestKey, parseDigests, faultyPeersKey, hashPeerName } from "../../../../src/beacon/records/record-digest.js";
 import type { Silence } from "../../../../src/beacon/silence.js";
@@ -108,29 +107,5 @@ describe("networkCheck", () => {
   test("does not show an estimated latency", () => {
     const estimated = { latency: { us: 400, source: "estimated" }, lossRatio: 0 } as Beacon;
     expect(networkCheck(GOOD, estimated).output).toBe("No link is bad.");
-  });
-});
-
-describe("networkLabels", () => {
-  test("has the state and each latency limit that is met, and omits unknown values", () => {
-    expect(networkLabels(beacon(50_001), "degraded")).toEqual({
-      tags: ["network-degraded", "under-100ms", "under-200ms"],
-      meta: { "ibrl-network": "degraded", "ibrl-under-100ms": "true", "ibrl-under-200ms": "true" },
-    });
-    expect(networkLabels({} as Beacon, undefined)).toEqual({ tags: [], meta: {} });
-  });
-});
-
-describe("faultyPeersKey", () => {
-  test("names the peers with a lasting fault, in a form that parseDigests reads", () => {
-    const state = verifiedState({ node: "a" }, identity(1));
-    const links = [
-      { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
-      { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
-    ];
-    const key = faultyPeersKey({ ...state.record, links } as unknown as NodeState) ?? "";
-    const digest = parseDigests([digestKey(state)]).get("a");
-    expect(parseDigests([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [hashPeerName("b")] });
-    expect(faultyPeersKey(state.record)).toBeUndefined();
   });
 });

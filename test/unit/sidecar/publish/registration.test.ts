@@ -5,6 +5,7 @@ import { type OwnNetworkDiagnosis } from "../../../../src/sidecar/view/own-diagn
 import { verifiedBeacon } from "../../../harness/records.js";
 
 const { signal } = new AbortController();
+const NODE = { address: "192.0.2.1", zone: undefined };
 const GOOD: OwnNetworkDiagnosis = {
   node: "a",
   state: "good",
@@ -47,7 +48,7 @@ describe("Registration", () => {
       { priceMicroUsdPerGb: 10_000, isDefaultPrice: true },
     ] as const;
     for (const change of changes)
-      await registration.register(verifiedBeacon({ ...values, ...change }), GOOD, "192.0.2.1", signal);
+      await registration.register(verifiedBeacon({ ...values, ...change }), GOOD, NODE, signal);
     expect(notes).toEqual([
       expect.stringContaining("Latency 31 ms, jitter 1.4 ms, loss 1.2 %, queue 2, price $0.085/GB, capabilities [vm]."),
       notes[0],
@@ -73,8 +74,7 @@ describe("Registration", () => {
       5_000,
       () => 0,
     );
-    const register = (network: OwnNetworkDiagnosis) =>
-      registration.register(verifiedBeacon(), network, "192.0.2.1", signal);
+    const register = (network: OwnNetworkDiagnosis) => registration.register(verifiedBeacon(), network, NODE, signal);
     expect([await register(GOOD), calls.splice(0)]).toEqual([false, ["register", "pass", "passing"]]);
     if (isLost) service = undefined;
     expect([await register(BAD), calls.splice(0)]).toEqual([true, ["warning", "register", "pass", "warning"]]);
@@ -91,9 +91,9 @@ describe("Registration", () => {
       localService: async () => null,
     };
     const registration = new Registration(consul, 5_000, () => 0);
-    await registration.register(verifiedBeacon(), GOOD, "192.0.2.1", signal);
+    await registration.register(verifiedBeacon(), GOOD, NODE, signal);
     consul.updateTtl = () => Promise.reject(new ConsulError("server", "agent.check.update", "no space left on device"));
-    await expect(registration.register(verifiedBeacon(), BAD, "192.0.2.1", signal)).rejects.toThrow("no space");
+    await expect(registration.register(verifiedBeacon(), BAD, NODE, signal)).rejects.toThrow("no space");
     expect(registered).toHaveLength(2);
   });
 });

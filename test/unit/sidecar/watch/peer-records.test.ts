@@ -89,7 +89,7 @@ function cluster() {
 }
 
 describe("PeerRecords", () => {
-  test("reads a record once, and again only if its key, probe address or sampling seeds change", async () => {
+  test("reads a record once, and again only if its key, probe address, sampling seeds or zone change", async () => {
     const { write, poll, trusted } = cluster();
     await write("n1", 1);
     await write("n2", 2);
@@ -100,6 +100,8 @@ describe("PeerRecords", () => {
     await write("n1", 1, { probe: { ...probe, port: 9 } });
     expect(await poll()).toEqual(["n1"]);
     await write("n2", 2, { draws: ["00112233445566ff"] });
+    expect(await poll()).toEqual(["n2"]);
+    await write("n2", 2, { draws: ["00112233445566ff"], zone: "eu/west 1" });
     expect(await poll()).toEqual(["n2"]);
   });
 

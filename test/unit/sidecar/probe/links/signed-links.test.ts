@@ -1,5 +1,6 @@
 import { type ProbeSample, summarizeProbes } from "../../../../../src/beacon/quality/statistics.js";
 import type { ProbeReport } from "../../../../../src/sidecar/probe/thread/probe-report.js";
+import { NO_ZONES } from "../../../../../src/sidecar/probe/peers/peer-zones.js";
 import type { KnownPeers } from "../../../../../src/sidecar/probe/peers/known-peers.js";
 import { ReachHistory } from "../../../../../src/sidecar/probe/thread/reach-history.js";
 import { SignedLinks } from "../../../../../src/sidecar/probe/links/signed-links.js";
@@ -46,6 +47,7 @@ function bench(report?: ProbeReport) {
     {
       linked: new Set(report?.outgoing.map(({ id }) => id)),
       dead: new Set(),
+      zones: NO_ZONES,
       get: (name: string) => ({ name }),
     } as unknown as KnownPeers,
   );
