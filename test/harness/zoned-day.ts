@@ -3,7 +3,7 @@
  * and link reports, and the listing are the production code. Packets are not modelled: a link has its statistics at once.
  */
 import { withNetworkValues } from "../../src/beacon/quality/peer-measurements.js";
-import type { LinkSummary } from "../../src/beacon/quality/statistics.js";
+import { type LinkSummary, summarizeProbes } from "../../src/beacon/quality/statistics.js";
 import type { Verified } from "../../src/beacon/records/envelope.js";
 import type { NodeState } from "../../src/beacon/records/record.js";
 import { parseDigests, type RecordDigest } from "../../src/beacon/records/record-digest.js";
@@ -103,8 +103,9 @@ export class ZonedDay {
     const isNew = prober.report?.outgoing.every(({ id }) => id !== peerName) === true;
     const sent = isNew ? 5 : 300;
     return {
-      ...{ startMs: this.#nowMs - 1_000 * sent, endMs: this.#nowMs, sent, received: sent },
-      ...{ lost: 0, discarded: 0, late: 0, duplicates: 0, reordered: 0, bursts: { count: 0, longest: 0, open: 0 } },
+      ...summarizeProbes([], { startMs: this.#nowMs - 1_000 * sent, endMs: this.#nowMs }),
+      sent,
+      received: sent,
       rtt: { minUs: us, p50Us: us, p95Us: us, p99Us: us },
       jitterUs: JITTER_SHARE * us,
     };

@@ -109,3 +109,17 @@ describe("networkCheck", () => {
     expect(networkCheck(GOOD, estimated).output).toBe("No link is bad.");
   });
 });
+
+describe("faultyPeersKey", () => {
+  test("names the peers with a lasting fault, in a form that parseDigests reads", () => {
+    const state = verifiedState({ node: "a" }, identity(1));
+    const links = [
+      { peer: "b", faults: [{ what: "new-flows", sinceMs: 1 }] },
+      { peer: "c", faults: [{ what: "loss", sinceMs: 1, untilMs: 2 }] },
+    ];
+    const key = faultyPeersKey({ ...state.record, links } as unknown as NodeState) ?? "";
+    const digest = parseDigests([digestKey(state)]).get("a");
+    expect(parseDigests([key, digestKey(state)]).get("a")).toEqual({ ...digest, faults: [hashPeerName("b")] });
+    expect(faultyPeersKey(state.record)).toBeUndefined();
+  });
+});

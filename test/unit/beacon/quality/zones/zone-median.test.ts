@@ -11,8 +11,8 @@ function latencyUs(nodes: string, timesUs: Readonly<Record<string, readonly numb
 }
 
 describe("nodeTimes", () => {
-  test.each([undefined, "a"])("is the plain median if every node has the zone %s", (zone) => {
-    fc.assert(
+  test.each([undefined, "a"])("is the plain median if every node has the zone %s", async (zone) => {
+    await fc.assert(
       fc.property(fc.array(fc.option(fc.nat(), { nil: undefined })), (times) => {
         const peers = times.map((us) => ({ zone, latencyUs: us, jitterUs: us }));
         const found = nodeTimes(peers, zone, majorZoneWeights(countZones([zone, ...peers.map(() => zone)])));

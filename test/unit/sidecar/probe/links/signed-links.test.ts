@@ -21,7 +21,7 @@ function reportOf(replies: readonly boolean[]): ProbeReport {
 }
 
 /** By default, the node has no peers and its prober has not reported yet, as after a crash of its worker. */
-function bench(report?: ProbeReport) {
+function bench(report?: ProbeReport, zones = NO_ZONES) {
   const clock = manualClock(NOW_MS);
   const world = { writeError: undefined as Error | undefined, evaluations: 0 };
   const diskResults: unknown[] = [];
@@ -47,7 +47,7 @@ function bench(report?: ProbeReport) {
     {
       linked: new Set(report?.outgoing.map(({ id }) => id)),
       dead: new Set(),
-      zones: NO_ZONES,
+      zones,
       get: (name: string) => ({ name }),
     } as unknown as KnownPeers,
   );
@@ -55,6 +55,34 @@ function bench(report?: ProbeReport) {
 }
 
 describe("SignedLinks", () => {
+  test("keeps its latency while the new links to a zone lack their first probe, but only for 30 s", () => {
+    const bounds = { startMs: NOW_MS, endMs: NOW_MS + 1_000 };
+    const link = (id: string, rttUs: number) => {
+      const probe = {
+        outcome: "received",
+        sequence: 0,
+        sentAtMs: NOW_MS,
+        reflectorSequence: 0,
+        reordered: false,
+      } as const;
+      return { id, summary: summarizeProbes([{ ...probe, rttUs }], bounds) };
+    };
+    const report = { outgoing: [link("a", 50), link("b", 500), link("c", 900)] } as ProbeReport;
+    const names = ["a", "b", "c"];
+    const byNode = new Map(names.map((name) => [name, name]));
+    const { links, clock } = bench(report, {
+      own: "a",
+      byNode,
+      weights: new Map(names.map((name) => [name, 9])),
+      mates: [],
+    });
+    expect(links.summary()).toMatchObject({ latencyUs: 500, zoneLatencyUs: 50 });
+    report.outgoing.pop();
+    expect(links.summary()?.latencyUs).toBe(500);
+    clock.ms += 31_000;
+    expect(links.summary()?.latencyUs).toBe(50);
+  });
+
   test("signs no link and no summary while the prober has no report", () => {
     const { links } = bench();
     expect([links.linkReports(), links.summary()]).toEqual([[], undefined]);
