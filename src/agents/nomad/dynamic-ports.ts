@@ -21,7 +21,7 @@ const services = json.at(
     json.object({
       portLabel,
       checks: json.at("Checks", json.arrayOrEmpty(check)),
-      connect: json.at("Connect", json.optional(json.anyObject)),
+      connect: json.at("Connect", json.lenient(json.anyObject)),
     }),
   ),
 );
