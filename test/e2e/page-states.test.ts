@@ -15,7 +15,7 @@ import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../
 import { builtProject } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
-import { NOW_MS, workload } from "../harness/records.js";
+import { NOW_MS, placedWorkloads, workload } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
 import { allocationId, databaseOn, firstMove, type ShownPlacement } from "../harness/shown-placement.js";
 
@@ -217,7 +217,7 @@ test("web UI: the address keeps the workloads' filter, which finds what `cluster
 test("web UI: the workloads' filter takes the names of Nomad and the IDs of spawn, but no hidden part of an ID", async () => {
   const jobs = ["api", "shop", "ibrl-82dbe9c695dc6b8d1b11", "db"];
   const stateOf = (host: number) => {
-    const spawned = host === 3 && { source: { name: "video", imageRef: "video:1" } };
+    const spawned = host === 3 && { source: { ...placedWorkloads(1)[0]!.source!, name: "video" } };
     const id = `${workload(host).id.slice(0, -2)}db`;
     return { workloads: [{ ...workload(host), id, job: jobs[host - 1] ?? "", taskGroup: "web", ...spawned }] };
   };

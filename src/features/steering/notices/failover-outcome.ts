@@ -34,7 +34,8 @@ export function moversAfter({ movers }: Failover, jobs: readonly JobProgress[], 
 }
 
 /** The names outlast the `movers`, which are deleted once the outcome is final. */
-export function withNamesBehind({ behind: _, ...failover }: Failover): Failover {
+export function withNamesBehind(before: Failover): Failover {
+  const { behind: _, ...failover } = before;
   const behind = namesOf(failover.movers.filter(isBehind));
   return behind.count === 0 ? failover : { ...failover, behind };
 }

@@ -1010,7 +1010,9 @@ describe("jobOverviewText", () => {
       "",
       "Not listed: 1 group with a count of 1 or 0.",
     ]);
-    expect(jobOverviewText([await controller([1, 2])], PLAIN)).toMatch(/uneven, IBRL's own.*\n.*never selects/);
+    expect(jobOverviewText([await controller([1, 2])], PLAIN)).toMatch(
+      /uneven, IBRL's own.*\n *Both controllers run in east/,
+    );
   });
 
   test("leaves out what IBRL does if it is not installed", async () => {
