@@ -20,7 +20,7 @@ export type CallResult = { what: "connected"; line: string } | { what: "blocked"
 /** Never rejects. `line` is empty unless `awaitsLine` is set and the other end speaks first. */
 export type Dial = (endpoint: Endpoint, options: { awaitsLine: boolean; timeoutMs: number }) => Promise<CallResult>;
 
-export const MAX_CONNECTIONS = 64;
+const MAX_CONNECTIONS = 64;
 
 /** Linux reports a firewall's "administratively prohibited" as EHOSTUNREACH on IPv4, and as EACCES on IPv6. */
 const RESULT_BY_ERROR: Readonly<Record<string, "blocked" | "refused">> = {

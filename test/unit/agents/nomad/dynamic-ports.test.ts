@@ -5,7 +5,7 @@ const docker = (Config: object) => ({ Tasks: [{ Driver: "docker", Config }] });
 
 function groupOf(Mode: string, service: object = { Checks: [http] }, more: object = {}) {
   const DynamicPorts = [{ Label: "web", HostNetwork: "default" }];
-  return { Networks: [{ Mode, DynamicPorts }], Services: [{ PortLabel: "web", ...service }], ...more };
+  return { Networks: [{ Mode, DynamicPorts }], Services: [{ PortLabel: "web", Connect: null, ...service }], ...more };
 }
 
 describe("dynamicPortsOf", () => {

@@ -193,6 +193,15 @@ describe("refusalsOf: the rest of the cluster", () => {
 
 describe("planText", () => {
   test.each([
+    ["on", true],
+    ["off", false],
+  ])("with probe-scans %s, the job and its plan agree on the dynamic port", (value, hasPort) => {
+    const { text, jobs } = planned({}, { set: { "probe-scans": value } });
+    expect(text.includes("8862 (probes) and one dynamic port")).toBe(hasPort);
+    expect(jobs.sidecar.variables).toContain(`has_dynamic_port = ${hasPort}\n`);
+  });
+
+  test.each([
     { clients: 3, version: "1.11.3", atOnce: 1 },
     { clients: 39, version: "1.11.3", atOnce: 1 },
     { clients: 500, version: "1.11.0", atOnce: 25 },

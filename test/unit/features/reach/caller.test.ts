@@ -145,9 +145,25 @@ describe("Caller", () => {
 
 describe("Caller, with an address that is not the peer's in Consul", () => {
   test.each([
-    ...["127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1", "::ffff:7f00:1", "0177.0.0.1", "0.0.0.0", "::"],
-    ...["169.254.169.254", "::ffff:169.254.169.254", "FE80::1", "febf::1", "224.0.0.1", "255.255.255.255", "ff02::1"],
-    ...["10.0.0.1", "172.17.0.1", "10.0.0.3", "::ffff:a00:3"],
+    "127.0.0.1",
+    "127.8.8.8",
+    "::1",
+    "::ffff:127.0.0.1",
+    "::ffff:7f00:1",
+    "0177.0.0.1",
+    "0.0.0.0",
+    "::",
+    "169.254.169.254",
+    "::ffff:169.254.169.254",
+    "FE80::1",
+    "febf::1",
+    "224.0.0.1",
+    "255.255.255.255",
+    "ff02::1",
+    "10.0.0.1",
+    "172.17.0.1",
+    "10.0.0.3",
+    "::ffff:a00:3",
   ])("never calls loopback, a link-local address, itself or another node: %s", async (address) => {
     const { run, calls, results } = callerOf(peerAt(2, { address, containerPorts: [25_001] }));
     await run(40);

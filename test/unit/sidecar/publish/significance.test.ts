@@ -38,6 +38,24 @@ describe("beaconChangeDetector", () => {
 });
 
 describe("hasStateChanged", () => {
+  test("reports a port's first result, its failure and its recovery, but not a dropped test", () => {
+    const reached = { peer: "n2", address: "10.0.0.2", port: 20_002 };
+    const none = state();
+    const open = state({ portTests: [reached] });
+    const closed = state({ portTests: [{ ...reached, failure: { what: "blocked", sinceMs: 1 } }] });
+    const steps = [none, open, open, closed, closed, open, none];
+    const changes = steps.slice(1).map((now, i) => hasStateChanged(steps[i] ?? now, now, 0));
+    expect(changes).toEqual([true, false, true, false, true, false]);
+  });
+
+  test("reports a new offer, but not which of its ports were reached", () => {
+    const portOffer = { address: "10.0.0.1", group: "default/dc1/", sinceMs: 1, hostPort: 20_001 };
+    const changes = [{ containerPorts: [25_001] }, { containersClosedSinceMs: 2 }, { reachedPorts: [20_001] }].map(
+      (more) => hasStateChanged(state({ portOffer }), state({ portOffer: { ...portOffer, ...more } }), 0),
+    );
+    expect(changes).toEqual([true, true, false]);
+  });
+
   test("reports a new cause or busy period, but no rising count or rate", () => {
     const signed = (counter: string, count: number) =>
       state({
