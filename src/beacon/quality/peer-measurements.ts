@@ -58,14 +58,14 @@ export function withNetworkValues(
   nowMs: number,
   links: readonly LinkView[] = measuredLinks(views, nowMs),
 ): NodeView[] {
-  const byNode = new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
+  const emptyLists = () => new Map(views.map(({ name }): [string, LinkView[]] => [name, []]));
+  const [byNode, newLinks] = [emptyLists(), emptyLists()];
   const gone = new Set(views.filter((view) => !isCurrent(view)).map(({ name }) => name));
-  const newLinks = new Map<string, LinkView[]>();
   for (const link of links) {
     // A link to a dead node says nothing about the live end, and the dead node keeps its last values.
     if (link.lossRatio === 1 && (gone.has(link.a.name) || gone.has(link.b.name))) continue;
     const lists = hasEnoughProbesToJudge(link) ? byNode : newLinks;
-    for (const { name } of [link.a, link.b]) lists.getOrInsert(name, []).push(link);
+    for (const { name } of [link.a, link.b]) lists.get(name)?.push(link);
   }
   const zones = new Map(views.map(({ name, state }) => [name, state?.record.zone]));
   const live = views.filter((view) => isTrusted(view.trust) && isCurrent(view));
