@@ -92,7 +92,7 @@ describe("the controllers in one zone", () => {
     ["alloc-1", "alloc-0"],
   ])("get the command that spares the leader %s", async (leader, waiting) => {
     expect(await overviewUnder(leader)).toContain(
-      `Both controllers run in zone-a, and would fail with that zone. Stop the waiting one with \`nomad alloc stop -namespace=shop ${waiting}\`.`,
+      `Both controllers run in zone-a, and would fail with it. Stop the waiting one with \`nomad alloc stop -namespace=shop ${waiting}\`.`,
     );
   });
 

@@ -1011,7 +1011,7 @@ describe("jobOverviewText", () => {
       "Not listed: 1 group with a count of 1 or 0.",
     ]);
     expect(jobOverviewText([await controller([1, 2])], PLAIN)).toMatch(
-      /uneven, IBRL's own.*\n *Both controllers run in east/,
+      /uneven, IBRL's own.*\n *Both controllers run in zone east/,
     );
   });
 
