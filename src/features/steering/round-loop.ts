@@ -16,7 +16,7 @@ import {
 } from "./eligibility/eligibility-keeper.js";
 import { addToArchive, appendToHistory } from "./round/history.js";
 import { fitLedger } from "./round/ledger-size.js";
-import { countEndedMoves, NO_MOVES } from "./round/move-counts.js";
+import { countEndedMoves, NO_MOVES } from "./planner/move-counts.js";
 import type { EligibilityMode, Round } from "./round/round.js";
 import { addObservation, NO_CONDITIONS, type NodeCondition } from "./round/node-conditions.js";
 import type { MovePlanner } from "./planner/move-planner.js";

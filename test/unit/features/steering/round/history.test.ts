@@ -4,7 +4,7 @@ import { storedRecordsInConsul } from "../../../../../src/features/placement/sto
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
 import { encodeLedger, type Ledger, type LedgerAction } from "../../../../../src/features/steering/ledger.js";
 import { addToArchive, appendToHistory } from "../../../../../src/features/steering/round/history.js";
-import { countEndedMoves, NO_MOVES } from "../../../../../src/features/steering/round/move-counts.js";
+import { countEndedMoves, NO_MOVES } from "../../../../../src/features/steering/planner/move-counts.js";
 import { KvStore } from "../../../../harness/kv-store.js";
 
 const EMPTY: Ledger = { notes: [], moves: [], actions: [] };

@@ -1,7 +1,7 @@
 /** Counts the moves that have ended, by goal and outcome. It does no I/O. */
 import type { MoveCount } from "../../placement/leader/leader-report.js";
 import type { LedgerAction } from "../ledger.js";
-import { GOALS } from "../planner/goals.js";
+import { GOALS } from "./goals.js";
 
 const FINAL_OUTCOMES = ["done", "missed", "failed"] satisfies LedgerAction["outcome"][];
 
