@@ -12,7 +12,7 @@ import { coordinateDistanceUs } from "../../../beacon/quality/coordinate.js";
 import type { NodeState, ProbeContact } from "../../../beacon/records/record.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
-import type { Self } from "../../self/self.js";
+import type { Self, SignedRecords } from "../../self/self.js";
 import type { PeerRecords } from "../../watch/peer-records.js";
 import { type PeerSamplingParams, possiblePeers } from "./choose-peers.js";
 import { findPeerZones, NO_ZONES } from "./peer-zones.js";
@@ -44,7 +44,7 @@ export interface KnownPeersDeps {
   prober: Pick<Prober, "report" | "reach">;
   peerRecords: Pick<PeerRecords, "nodes" | "isAlive" | "list" | "read" | "retry" | "records" | "servers">;
   clock: Pick<Clock, "nowMs" | "monoMs">;
-  self: Pick<Self, "nodeRef" | "newest" | "published">;
+  self: Pick<Self, "nodeRef" | "published"> & { readonly newest: Pick<SignedRecords, "state"> | undefined };
   /**
    * Derives the HMAC keys shared with `node` from its X25519 public key (hex). Returns undefined if that key is
    * invalid.

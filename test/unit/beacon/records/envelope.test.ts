@@ -41,6 +41,7 @@ describe("signRecord", () => {
       epoch: Number.MAX_SAFE_INTEGER,
       sequence: 0xffffffff,
       queueDepth: 0xffffffff,
+      zoneLatencyUs: 5_000_000,
     });
     expect(signRecord(BEACON, largest, me).length).toBeLessThanOrEqual(350);
   });

@@ -38,6 +38,7 @@ function allocation(id: string, clientStatus: string, desiredStatus = "run"): No
     network: { parentJob: undefined, mode: "host", tasks: [] },
     drivers: [],
     endpoints: [],
+    dynamicPorts: [],
   };
 }
 

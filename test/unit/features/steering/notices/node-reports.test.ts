@@ -148,7 +148,9 @@ describe("the messages about an ineligible node", () => {
         "IBRL kept it ineligible from 04:00:00 to 04:34:00 UTC. Details: hypercore cluster faults --id 0badc0de",
       ],
     ]);
-    expect(Buffer.from(cluster.consul.entries.get(nodeReportsKey("eu"))?.value ?? []).toString()).toBe('{"reports":[]}');
+    expect(Buffer.from(cluster.consul.entries.get(nodeReportsKey("eu"))?.value ?? []).toString()).toBe(
+      '{"reports":[]}',
+    );
   });
 
   test.each<[string, Parameters<Cluster["run"]>[1], RegExp]>([
