@@ -79,7 +79,10 @@ function clientFinding(client: Client, like: Like, nowMs: number): ClientFinding
   const failed = container ?? host;
   const sinceMs = failed?.sinceMs ?? rememberedSinceMs(client, like, nowMs);
   if (sinceMs === undefined) return undefined;
-  const cause = (host ?? container)?.isWrongAddress ? "address" : host ? "firewall" : "forwarding";
+  // A firewall does not explain the failure of containers that were still reached after it had closed the host's port.
+  const failedLater = host && container?.wasReached && !isRecent(host.sinceMs, container.sinceMs);
+  const isFirewall = host !== undefined && !(failedLater && host.sinceMs < sinceMs);
+  const cause = (host ?? container)?.isWrongAddress ? "address" : isFirewall ? "firewall" : "forwarding";
   // Docker's ports bypass the host's firewall, so a closed host port says nothing about containers.
   const areContainersHit = cause !== "firewall" || container !== undefined;
   const isUsed = (host && offer.usesHostPorts) || (areContainersHit && offer.usesContainerPorts) || undefined;

@@ -6,6 +6,7 @@ import {
   type CalledCluster,
   calledStates,
   CONTAINER_PORTS,
+  HOST_PORT,
   withoutClosedContainers,
 } from "../../../../harness/called-clients.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -129,6 +130,13 @@ describe("workloadPortFindings while results arrive", () => {
     const states = calledStates({ ...recent, blocks: containersOf1, blocked: containersOf1, offerOf });
     expect(summaryOf(states)).toEqual([]);
     expect(summaryOf(states, NOW_MS + 60_000)).toEqual(["degraded forwarding node-1 used"]);
+  });
+
+  test("blames forwarding if containers fail long after a firewall that they bypass", () => {
+    const states = calledStates({ ...recent, blocks: allOf1 });
+    for (const { port, failure } of states.flatMap(({ portTests = [] }) => portTests))
+      if (failure !== undefined && port === HOST_PORT) Object.assign(failure, { sinceMs: NOW_MS - 600_000 });
+    expect(summaryOf(states)).toEqual(["bad forwarding node-1 used"]);
   });
 
   test("does not wait if only one client fails", () => {
