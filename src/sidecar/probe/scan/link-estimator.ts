@@ -66,7 +66,7 @@ const MIN_RETRIES_FOR_BAD_PATHS = 20;
 /** The comparison of paths begins anew this many scan probes after the last lost retry. */
 const PROBES_TO_DISMISS_PATHS = 150;
 /** Paths with at least this loss count as dead, and stay so down to the second ratio. */
-const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
+export const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
 /** If lossy paths cost the whole link more than this, the link is bad and the fault is `loss`. */
 const MAX_LOSSY_PATHS_MEAN_LOSS_RATIO = 0.04;
 /** The slow pace shows the end of a heavier loss within a minute. */

@@ -1,18 +1,20 @@
 /**
  * Runs the scan that a user requests with `hypercore probe --scan`: all tests of one peer for 30 s, at twice the pace of
- * an examination. The link's estimator judges it, but starts empty. The result is not signed, and does not affect the
- * link's routine scans.
+ * an examination. An estimator that starts empty chooses the packets, and judges large packets and TCP. The small probes
+ * are explained together at the end (flow-explanation.ts). The result is not signed, and does not affect the link's
+ * routine scans.
  */
 import { type FlowPorts, judgeLoss } from "../../../beacon/diagnosis/detect/loss.js";
 import type { PathTrace } from "../../../beacon/records/codecs/link-codec.js";
-import type { LinkFault } from "../../../beacon/records/record.js";
 import { median } from "../../../beacon/quality/statistics.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
+import { explainFlows, type FlowProbe } from "./flow-explanation.js";
+import { DEAD_PATH_LOSS_RATIO } from "./link-estimator.js";
 import { LinkScan } from "./link-scan.js";
 import type { PacketSizes } from "./packet-sizes.js";
 import type { PeerStalls } from "./peer-stalls.js";
-import type { Handshake, ScanFlow, ScanNetwork, ScanTarget } from "./scan-network.js";
+import type { Handshake, ScanNetwork, ScanTarget } from "./scan-network.js";
 
 export interface ScanFigures {
   /** The counts of small probes on all flows (source ports). */
@@ -62,16 +64,22 @@ export interface OnDemandScanDeps {
   signal: AbortSignal;
 }
 
+interface TimedProbe extends FlowProbe {
+  atMs: number;
+  /** The time until the reply or the timeout. */
+  elapsedUs: number;
+}
+
 const SCAN_DURATION_MS = 30_000;
 /** Each step sends at most one packet. */
 const STEP_MS = 50;
-/** The estimator compares new flows with the flow of the regular probes, which gets one of this many steps. */
+/** New flows are compared with the flow of the regular probes, which gets one of this many steps. */
 const STEPS_PER_REGULAR_PROBE = 20;
 /** Large packets are checked at these steps, which leaves the rest of the time to measure their loss. */
 const CHECK_STEPS = [0, 30, 60, 90, 120];
 /** The scan gives up on a peer that sends no reply for this long. */
 const FIRST_REPLY_TIMEOUT_MS = 10_000;
-/** If small probes lose more than this, all SYNs can be lost by chance. */
+/** The most loss at which TCP is judged. With more, all SYNs can be lost by chance. */
 const MAX_LOSS_RATIO_FOR_TCP_TEST = 1 / 3;
 
 /** Rejects if the scan's source ports cannot be opened. If the signal aborts, it resolves with the figures so far. */
@@ -81,12 +89,10 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   let failure: Error | undefined;
   const scan = new LinkScan(target, { ...deps, network: tally, onResult: (error) => (failure ??= error) });
   const { estimator } = scan;
-  // The estimator can take a chance run of dead flows for a change of the link, and then needs seconds to find them again.
-  let deadPaths: LinkFault | undefined;
   const probeRegularFlow = async (atMs: number): Promise<void> => {
     const isAnswered = await tally.probe(target, { onStall: () => estimator.onPeerStall(atMs, clock.nowMs()) });
     if (isAnswered !== undefined) estimator.add({ kind: "regular", isLost: !isAnswered, isFast: false, atMs });
-    deadPaths = estimator.judge(false).find(({ what }) => what === "dead-paths") ?? deadPaths;
+    estimator.judge(false);
   };
   const startMs = clock.monoMs();
   const isOver = (): boolean =>
@@ -103,38 +109,44 @@ export async function scanNow(target: ScanTarget, deps: OnDemandScanDeps): Promi
   return omitUndefined({
     mtu: target.mtu,
     tcpPort: target.gossip?.port,
-    ...judge(scan, tally.figures(estimator.peerStalls), deadPaths),
+    ...judge(scan, tally.probesWithout(estimator.peerStalls)),
   });
 }
 
 /** A test that the estimator has not decided yet has no result. */
-function judge(
-  { estimator, tcp, tcpFailure, ports }: LinkScan,
-  { lostFirstProbes, ...counts }: ReturnType<ProbeTally["figures"]>,
-  earlierPaths: LinkFault | undefined,
-) {
-  const faults = estimator.judge(false);
-  const paths = faults.find(({ what }) => what === "dead-paths" || what === "lossy-paths") ?? earlierPaths;
-  const blocksNewFlows = estimator.has("new-flows");
+function judge({ estimator, tcp, tcpFailure, ports }: LinkScan, probes: readonly TimedProbe[]) {
+  estimator.judge(false);
+  const found = explainFlows(probes);
+  const counts = countProbes(probes);
+  const paths = found.what === "bad-paths" ? { shareRatio: found.shareRatio, lossRatio: found.lossRatio } : undefined;
+  const blocksNewFlows = found.what === "new-flows";
+  const hasDeadFlows =
+    found.what === "silence" || (paths !== undefined && paths.lossRatio >= DEAD_PATH_LOSS_RATIO.begin);
   const isHeavyLoss = counts.lost / counts.sent > MAX_LOSS_RATIO_FOR_TCP_TEST;
   const isTcpBlocked = (estimator.has("tcp") && !isHeavyLoss) || estimator.isSilent || blocksNewFlows;
   return {
     ...counts,
-    // The estimator's own counts can begin anew during a scan, so the loss is judged from all probes.
     isLossy: judgeLoss(counts, { sent: 0, lost: 0 }) === "loss",
     blocksNewFlows,
-    newFlowLossRatio: faults.find(({ what }) => what === "new-flows")?.shareRatio,
-    badPaths: paths && badPathFigures(paths, Math.max(1, lostFirstProbes) / counts.newFlows),
+    newFlowLossRatio: blocksNewFlows ? found.shareRatio : undefined,
+    badPaths: paths,
     ...largePacketFigures(estimator.sizes),
     tcp: tcp === "blocked" && !isTcpBlocked ? "unknown" : tcp,
     tcpFailure: tcp === "blocked" && isTcpBlocked ? tcpFailure : undefined,
-    ports: (paths?.what === "dead-paths" || counts.lost === counts.sent) && ports.length > 0 ? ports : undefined,
+    ports: hasDeadFlows && ports.length > 0 ? ports : undefined,
   };
 }
 
-/** The share of dead paths comes from the first probes of all flows, because the estimator may have kept only the last few. */
-function badPathFigures({ what, shareRatio = 0, lossRatio = 0 }: LinkFault, firstProbeLossRatio: number) {
-  return { shareRatio: what === "dead-paths" ? Math.min(1, firstProbeLossRatio / lossRatio) : shareRatio, lossRatio };
+function countProbes(probes: readonly TimedProbe[]) {
+  const answered = probes.filter(({ isLost }) => !isLost);
+  const newFlowsIn = (some: readonly TimedProbe[]): number => new Set(some.flatMap(({ flow }) => flow ?? [])).size;
+  return {
+    sent: probes.length,
+    lost: probes.length - answered.length,
+    newFlows: newFlowsIn(probes),
+    answeredNewFlows: newFlowsIn(answered),
+    rttUs: median(answered.map(({ elapsedUs }) => elapsedUs)),
+  };
 }
 
 /** A scan is too short to find the size from which a partial loss begins, so it gives either a size or a share. */
@@ -146,8 +158,7 @@ function largePacketFigures({ fault, lossRatio, isInDoubt, passingBytes }: Packe
 
 /** Passes all operations on to a network, and counts and times the small probes. */
 class ProbeTally implements ScanNetwork {
-  /** `rttUs` is undefined for a lost probe. */
-  readonly #probes: { atMs: number; flow: ScanFlow | undefined; rttUs: number | undefined }[] = [];
+  readonly #probes: TimedProbe[] = [];
 
   constructor(
     private readonly network: ScanNetwork,
@@ -155,7 +166,7 @@ class ProbeTally implements ScanNetwork {
   ) {}
 
   get hasReply(): boolean {
-    return this.#probes.some(({ rttUs }) => rttUs !== undefined);
+    return this.#probes.some(({ isLost }) => !isLost);
   }
 
   openFlow: ScanNetwork["openFlow"] = (target) => this.network.openFlow(target);
@@ -167,27 +178,12 @@ class ProbeTally implements ScanNetwork {
     const isAnswered = await this.network.probe(target, probe);
     const { flow, bytes } = probe;
     if (isAnswered === undefined || bytes !== undefined) return isAnswered;
-    this.#probes.push({ atMs, flow, rttUs: isAnswered ? (this.clock.monoMs() - startMs) * 1_000 : undefined });
+    this.#probes.push({ atMs, flow, isLost: !isAnswered, elapsedUs: (this.clock.monoMs() - startMs) * 1_000 });
     return isAnswered;
   };
 
-  /** Leaves out the losses that a stall of the peer's sidecar explains. */
-  figures(stalls: PeerStalls) {
-    const counted = this.#probes.filter(({ atMs, rttUs }) => rttUs !== undefined || !stalls.includes(atMs));
-    const answered = counted.filter(({ rttUs }) => rttUs !== undefined);
-    const probesByFlow = Map.groupBy(
-      counted.toSorted((a, b) => a.atMs - b.atMs),
-      ({ flow }) => flow,
-    );
-    probesByFlow.delete(undefined);
-    const flows = [...probesByFlow.values()];
-    return {
-      sent: counted.length,
-      lost: counted.length - answered.length,
-      newFlows: flows.length,
-      answeredNewFlows: flows.filter((probes) => probes.some(({ rttUs }) => rttUs !== undefined)).length,
-      lostFirstProbes: flows.filter(([first]) => first?.rttUs === undefined).length,
-      rttUs: median(answered.map(({ rttUs }) => rttUs)),
-    };
+  /** Returns the probes in the order of sending, without the losses that a stall of the peer's sidecar explains. */
+  probesWithout(stalls: PeerStalls): TimedProbe[] {
+    return this.#probes.filter(({ atMs, isLost }) => !isLost || !stalls.includes(atMs)).sort((a, b) => a.atMs - b.atMs);
   }
 }

@@ -127,7 +127,7 @@ describe("scanNow", () => {
     [
       "a dead steady flow and no TCP",
       { drops: ({ flow }) => flow === 0, tcp: "blocked" },
-      "ok FAIL ok ok -- FAIL",
+      "ok FAIL ok FAIL -- FAIL",
       "8301",
     ],
     ["no new flows", { drops: ({ flow }) => flow > 0, tcp: "blocked" }, "ok -- FAIL -- ok FAIL", "nf_conntrack_max"],
@@ -172,6 +172,18 @@ describe("scanNow", () => {
       const realShare = [...isDead.values()].filter(Boolean).length / isDead.size;
       expect([seed, figures.badPaths?.shareRatio]).toEqual([seed, expect.closeTo(realShare, 1)]);
     }
+  });
+
+  test("finds one of eight paths that loses 20 % in nine of ten scans", async () => {
+    let found = 0;
+    for (let seed = 1; seed <= 20; seed += 1) {
+      const isBad = new Map<number, boolean>();
+      const drops: Link["drops"] = ({ flow }, random) =>
+        isBad.getOrInsertComputed(flow, () => random() < 1 / 8) && random() < 0.2;
+      const { lossRatio = 0 } = (await scan({ drops, seed })).figures.badPaths ?? {};
+      found += Number(lossRatio > 0.1 && lossRatio < 0.3);
+    }
+    expect(found).toBeGreaterThanOrEqual(18);
   });
 
   test.each([0.3, 0.6])("names a loss of %d of the large packets with its share", async (share) => {
