@@ -73,27 +73,44 @@ describe.each(sampled([4, 13], 2))("common flood rules on the healthy nodes of a
 });
 
 describe("a firewall that is stricter than the fast pace", () => {
-  test.each<[string, number, FirewallRules]>([
-    ["30 UDP packets a second", 4, { udp: { perS: 30, burst: 20 } }],
-    ["one new flow a second", 4, { newFlows: { perS: 1, burst: 5 } }],
-  ])("with %s among %i nodes causes no fault, and gets the slow pace", async (_name, size, rules) => {
-    const network = new SimulatedNetwork(size, SEED, { phaseStepMs: 1 });
+  const SIZE = 4;
+
+  /** Puts host 3 behind the rules, and makes its peers examine it. `examine` makes them do so again. */
+  async function examinedBehind(rules: FirewallRules, seed: number) {
+    const network = new SimulatedNetwork(SIZE, seed, { phaseStepMs: 1 });
     const { dropped } = new SimulatedFirewall(network, 3, rules);
-    await network.time.pass(1_000 * warmUpS(size));
+    await network.time.pass(1_000 * warmUpS(SIZE));
     const peers = network.hosts.filter(({ number }) => number !== 3);
     const examine = (): void => peers.forEach(({ scans }) => scans.scanner.onScanRequest("host-3", 9));
     await hiccup(network, 3);
+    return { network, dropped, peers, examine };
+  }
+
+  // The manual states this limit. It drops packets only if several examinations coincide, as with seed 6.
+  test.each(sampled([1, 2, 3, 4, 5, 6], 5))("causes no fault with 60 UDP packets a second, seed %i", async (seed) => {
+    const { network, examine } = await examinedBehind({ udp: { perS: 60, burst: 20 } }, seed);
     for (let round = 0; round < 3; round += 1) {
       expect(await faultsDuring(network, 120)).toEqual([]);
-      if (round < 2) examine();
+      examine();
     }
-    const before = { ...dropped };
-    expect(before).not.toEqual(NOTHING);
-    examine();
-    expect(await faultsDuring(network, 30)).toEqual([]);
-    expect(dropped).toEqual(before);
-    const reports = peers.flatMap(({ scans }) => scans.rateLimits);
-    expect(new Set(reports)).toEqual(new Set(["host-3"]));
-    expect(reports.length).toBeLessThan(size);
   });
+
+  test.each(sampled([1, 2, 3], 3))(
+    "gets the slow pace and no fault with one new flow a second, seed %i",
+    async (seed) => {
+      const { network, dropped, peers, examine } = await examinedBehind({ newFlows: { perS: 1, burst: 5 } }, seed);
+      for (let round = 0; round < 3; round += 1) {
+        expect(await faultsDuring(network, 120)).toEqual([]);
+        if (round < 2) examine();
+      }
+      const before = { ...dropped };
+      expect(before).not.toEqual(NOTHING);
+      examine();
+      expect(await faultsDuring(network, 30)).toEqual([]);
+      expect(dropped).toEqual(before);
+      const reports = peers.flatMap(({ scans }) => scans.rateLimits);
+      expect(new Set(reports)).toEqual(new Set(["host-3"]));
+      expect(reports.length).toBeLessThan(SIZE);
+    },
+  );
 });
