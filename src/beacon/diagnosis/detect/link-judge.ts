@@ -83,9 +83,10 @@ export function judgeLink(
     cause === "stall" || sinceMs >= lossyUntilMs;
   const counted = (before?.series ?? []).filter((series) => isClear(series) && isNotInFuture(series.untilMs, nowMs));
   const others = all.filter((other) => other !== link).map((other) => other.probes);
+  const isNew = ({ sinceMs }: Interruption): boolean => counted.every(({ lastSinceMs }) => sinceMs > lastSinceMs);
   const interruptions = detectInterruptions(probes, others).filter(
     (next) =>
-      counted.every(({ lastSinceMs }) => next.sinceMs > lastSinceMs) && isClear(next) && !isPartOfLoss(next, known),
+      isNew(next) && isClear(next) && !isPartOfLoss(next, known) && !hasOtherFlowWorked(link.scan, next.sinceMs),
   );
   const timed = withOneKindOfTime(probes);
   const recent = recentBaseline(timed);
@@ -138,11 +139,19 @@ function isPartOfLoss({ cause, sinceMs: atMs, lost }: Interruption, known: reado
   return cause !== "stall" && lost < MIN_OUTAGE_PROBES && known.some(covers);
 }
 
+/** A link is silent only if all its flows are. The regular probes use one flow, which can take a dead path. */
+function hasOtherFlowWorked(scan: ScanResult | undefined, sinceMs: number): boolean {
+  return (scan?.otherFlowWorkedAtMs ?? -Infinity) > sinceMs;
+}
+
 function judgeOutage({ probes, scan }: ProbedLink, active: readonly LinkFault[]): LinkFault[] {
   const outage = active.find(({ what }) => what === "no-answer");
   const reply = outage && firstProbeAfterOutage(probes.filter(({ sentAtMs }) => sentAtMs >= outage.sinceMs));
   if (outage !== undefined && reply !== undefined) return [{ ...outage, untilMs: reply.sentAtMs }];
-  const found = detectOutage(probes);
+  // Any reply delays the start of an outage. Its end needs a working flow, so that a heavy loss does not make it flap.
+  const silentSinceMs = (outage === undefined ? scan?.repliedAtMs : scan?.otherFlowWorkedAtMs) ?? 0;
+  const found = detectOutage(probes.filter(({ sentAtMs }) => sentAtMs >= silentSinceMs));
+  if (found === undefined && outage !== undefined && hasOtherFlowWorked(scan, outage.sinceMs)) return [];
   // The TCP handshake shows that the peer is up, so this outage is reported even before there are MIN_PROBES probes.
   if (found !== undefined && scan?.tcpPasses === true) return [{ ...found, tcpPasses: true }];
   const fault = probes.length < MIN_PROBES ? outage : (found ?? outage);

@@ -28,6 +28,10 @@ export interface ScanResult {
   passingSinceMs?: Record<"probes" | "largeProbes" | "handshakes", number | undefined>;
   /** The scan has found these faults since it began, including those that have ended. */
   found?: readonly FaultCode[];
+  /** The time of the newest probe that got a reply, on any flow. */
+  repliedAtMs?: number;
+  /** The last time at which another flow was seen to work, while the regular probes were lost. */
+  otherFlowWorkedAtMs?: number;
   /** True if a TCP handshake succeeded although no probe got a reply. */
   tcpPasses: boolean;
   /** True while the scan has seen signs of a fault that it can neither name nor dismiss yet. */

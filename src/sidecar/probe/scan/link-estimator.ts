@@ -49,16 +49,16 @@ export interface SmallProbe {
   isControl?: boolean;
 }
 
-/** A loss of 0.1 % loses eight of these. At rest they take less than two hours. */
+/** The most probes over which loss is measured. A loss of 0.1 % loses eight, and an idle link needs under two hours. */
 export const LOSS_WINDOW_PROBES = 8_000;
 /**
  * The suspicion of loss is a CUSUM: each lost probe adds 1, and each probe subtracts twice the usual loss, but at least
  * this drift. On a clean network, one lost probe is thus followed by 1,000 fast ones, or by four minutes of waiting.
  */
 const MIN_SUSPICION_DRIFT = { fast: 0.0004, slow: 0.0013 };
-/** A higher loss never counts as usual. This one is assumed until the node's links have been measured. */
+/** The highest loss that counts as usual. It is assumed until the node's links have been measured. */
 const MAX_USUAL_LOSS_RATIO = 0.003;
-/** One hiccup of a peer can cost two probes, so only a higher suspicion is a sign of a fault. */
+/** The suspicion from which a link has each kind of doubt. A sign needs more than the two probes that a hiccup can cost. */
 const SUSPICION = { hint: 0.6, sign: 2.7, max: 4 };
 /** Loss is named only after this many scan probes, which can show that only some paths have it. */
 const MIN_PROBES_TO_RULE_OUT_PATHS = 40;
@@ -69,22 +69,24 @@ const PROBES_TO_DISMISS_PATHS = 150;
 export const DEAD_PATH_LOSS_RATIO = { begin: 0.5, end: 0.4 };
 /** If lossy paths cost the whole link more than this, the link is bad and the fault is `loss`. */
 const MAX_LOSSY_PATHS_MEAN_LOSS_RATIO = 0.04;
-/** The slow pace shows the end of a heavier loss within a minute. */
+/** The heaviest loss whose end is examined. The slow pace shows the end of a heavier one within a minute. */
 const MAX_EXAMINED_LOSS_RATIO = 0.15;
-/** Without an examination, a loss below this would need many minutes to show its end. */
+/** Below this loss, a link that cannot be examined ends its fault on less evidence. It would otherwise need many minutes. */
 const SLOW_TO_END_LOSS_RATIO = 0.03;
 /** The fault `new-flows` needs this many failed flows in a row, and ends after the second number has passed. */
 const NEW_FLOWS = { failedToBegin: 24, passedToEnd: 3, failedForDoubt: 2 };
 /** If only a share of the flows fails, a run of passing ones that is this unlikely ends the doubt, or the fault. */
 const PASSING_RUN_CHANCE = { doubt: 0.01, end: 1e-6 };
-/** The first number is worth an examination. No rate limit that the scan has tripped explains the second. */
-const FLOWS_LOST_AT_REST = { sign: 2, confirmed: 3 };
+/** This many first probes that are lost at the slow pace start an examination. */
+const SLOW_FLOW_LOSSES_FOR_DOUBT = 2;
+/** This many of them show that the loss is real, and does not come from a rate limit that the scan has tripped. */
+const SLOW_FLOW_LOSSES_TO_CONFIRM = 3;
 const BLOCKED_HANDSHAKES_FOR_FAULT = 8;
-/** With more loss, that many handshakes can fail by chance. */
+/** The most loss at which failed handshakes count as a fault of TCP. With more, they can all fail by chance. */
 const MAX_LOSS_RATIO_FOR_TCP_FAULT = 0.2;
 /** The regular flow is stuck if it has lost this many probes in a row, while that many new flows have passed. */
 const STUCK_FLOW = { lost: 6, passedFlows: 2 };
-/** If other flows have passed while the regular one is down, silence shows only after several probes of the scan. */
+/** The lost regular probes that mean silence, if other flows have passed. The scan needs that long to try several more. */
 const SILENT_PROBES_ON_DEAD_FLOW = 24;
 
 export class LinkEstimator {
@@ -99,6 +101,8 @@ export class LinkEstimator {
   readonly peerStalls = new PeerStalls();
   /** The result of the last `judge`. */
   faults: readonly LinkFault[] = [];
+  /** The time of the newest regular probe that was lost. */
+  regularLostAtMs = -Infinity;
   /** The usual loss of the node's links (`usualLossOf`), which the owner keeps up to date. */
   usual: LossCounts = { sent: 0, lost: 0 };
   readonly #streams = { regular: new InterruptionFilter(this.counts), scan: new InterruptionFilter(this.counts) };
@@ -106,7 +110,7 @@ export class LinkEstimator {
   readonly #runs = { probes: new Run(), regular: new Run(), flows: new Run(), handshakes: new Run() };
   /** The scan's failures wait here for the next reply, and are dropped if the peer was silent or stalled instead. */
   #unconfirmed: { atMs: number; count: () => void }[] = [];
-  /** A probe that was sent during a silence can time out after it. */
+  /** The end of the last silence. A probe that was sent before it can time out after it, and does not count. */
   #silentUntilMs = 0;
   #regularLostSinceReply = MIN_INTERRUPTION_PROBES;
   #flowsPassedSinceRegularReply = 0;
@@ -123,6 +127,10 @@ export class LinkEstimator {
   get passingSinceMs(): ScanResult["passingSinceMs"] {
     const [{ probes, handshakes }, { run }] = [this.#runs, this.sizes];
     return { probes: probes.passingSinceMs, largeProbes: run.passingSinceMs, handshakes: handshakes.passingSinceMs };
+  }
+
+  get repliedAtMs(): number {
+    return this.#repliedAtMs.any;
   }
 
   get regularLostInRow(): number {
@@ -167,7 +175,7 @@ export class LinkEstimator {
     const isSign =
       flows.failed >= NEW_FLOWS.failedForDoubt ||
       this.isTcpInDoubt ||
-      (this.newFlows.lossesAtRest >= FLOWS_LOST_AT_REST.sign &&
+      (this.newFlows.slowPaceLosses >= SLOW_FLOW_LOSSES_FOR_DOUBT &&
         this.#chanceOfPassingFlows >= PASSING_RUN_CHANCE.doubt) ||
       (this.isRegularFlowDown ? !this.#hasBadPaths : this.sizes.isInDoubt) ||
       (this.#hasBadPaths ? this.#arePathsChanging : this.#arePathsInDoubt || this.#isLossChanging) ||
@@ -195,9 +203,14 @@ export class LinkEstimator {
     if (kind !== "regular") return this.#confirm(isLost, isFast, atMs, () => this.#count(probe));
     this.#runs.regular.add(isLost, atMs);
     if (!this.isRegularFlowDown) this.#flowsPassedSinceRegularReply = 0;
-    if (isLost) this.#regularLostSinceReply += 1;
-    else this.#confirm(false, false, atMs, () => {});
+    if (isLost) [this.#regularLostSinceReply, this.regularLostAtMs] = [this.#regularLostSinceReply + 1, atMs];
+    else this.addReply(atMs);
     this.#count(probe);
+  }
+
+  /** Notes that the peer is not silent, without counting a probe. */
+  addReply(atMs: number): void {
+    this.#confirm(false, false, atMs, () => {});
   }
 
   /** Counts a probe that `sizes.next` has asked for. */
@@ -270,7 +283,7 @@ export class LinkEstimator {
       this.#unconfirmed = [];
       this.#silentUntilMs = atMs;
       // A peer that fell silent at the fast pace may have banned this node.
-      if (replied.any - replied.fast < 2_000) this.guard.strike(atMs);
+      if (replied.any - replied.fast < 2_000) this.guard.suspectLimit(atMs);
       replied.fast = -Infinity;
       this.calm();
     }
@@ -291,7 +304,7 @@ export class LinkEstimator {
     // The loss of such a probe is the known fault, and neither a loss of the link nor a rate limit.
     const isExplained = isPartial && (history === "fresh" || history === "unanswered");
     if (!isOutage && !this.#hasBadPaths) this.newFlows.add({ history, isLost, isFast, atMs }, isPartial);
-    if (history === "fresh" && isLost && !isFast && this.newFlows.lossesAtRest >= FLOWS_LOST_AT_REST.confirmed)
+    if (history === "fresh" && isLost && !isFast && this.newFlows.slowPaceLosses >= SLOW_FLOW_LOSSES_TO_CONFIRM)
       this.guard.confirm(atMs);
     if (!isOutage && !isExplained && this.guard.add({ isLost, isFast, isRetry, atMs }, isKnownToLose)) {
       this.counts.clear();

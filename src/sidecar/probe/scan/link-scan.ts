@@ -35,17 +35,22 @@ interface OpenFlow {
   openedAtMs: number;
 }
 
-/** A TCP handshake counts as a new flow. */
+interface WorkingFlow {
+  open: OpenFlow;
+  probedAtMs: number;
+}
+
+/** A fast scan opens at most one flow in this many steps. A TCP handshake counts as a new flow. */
 const STEPS_PER_FLOW = 5;
 const RETRIES_PER_SUSPECT = 10;
-/** This many flows find one dead path of eight in 99 of 100 cases, so the coverage states no more. */
+/** The most flows that the coverage states. They find one dead path of eight in 99 of 100 cases. */
 const MAX_STATED_PATHS = 32;
 /** A thorough check sends this many large probes, which show a loss of 30 % of them in 19 of 20 cases. */
 const THOROUGH_LARGE_PROBES = 8;
 const MAX_REQUEST_PROBES = 5;
-/** Gossip reports a stopped agent within this time. If a port is refused for longer, a firewall rejects it. */
+/** A port that is refused for this long counts as rejected by a firewall. Gossip reports a stopped agent sooner. */
 const MAX_REFUSED_MS = 60_000;
-/** A dead path or a lossy link also loses a handshake now and then, so `tcpPasses` outlasts this many in a row. */
+/** `tcpPasses` outlasts this many lost handshakes in a row, because a dead path or a lossy link loses some too. */
 const MAX_LOST_HANDSHAKES = 2;
 const HANDSHAKE_BY_RESULT: Readonly<Record<TcpResult, Handshake>> = {
   connected: "connected",
@@ -66,10 +71,14 @@ export class LinkScan {
   ports: FlowPorts = [];
   /** True if a handshake has succeeded since the peer fell silent. Its host is then up. */
   tcpPasses = false;
+  /** The last time at which a flow had got replies both before and after a lost regular probe. */
+  otherFlowWorkedAtMs: number | undefined;
   readonly #flows = new Set<OpenFlow>();
   #current: OpenFlow | undefined;
   /** The flow that has lost a probe, and is retried to see whether it takes a bad path. */
   #suspect: OpenFlow | undefined;
+  /** While the regular flow is down, a flow that gets replies. Its probes show that the link is not silent. */
+  #working: WorkingFlow | undefined;
   #stepsSinceFlow = STEPS_PER_FLOW;
   #isTcpDue = true;
   #isTcpPending = false;
@@ -80,7 +89,7 @@ export class LinkScan {
   #hasStarted = false;
   #isClosed = false;
   #request: { rounds: number; probesLeft: number } | undefined;
-  /** A lost probe is known only after its timeout. This queue lets the estimator see probes in the order of sending. */
+  /** The queue that gives the estimator the probes in the order of sending. A loss is known only after its timeout. */
   #counted: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -137,6 +146,9 @@ export class LinkScan {
     this.tcpPasses &&= estimator.isSilent;
     const isFast = pace === "fast";
     const mayOpen = (this.#stepsSinceFlow += 1) >= STEPS_PER_FLOW || pace === "slow";
+    if (!estimator.isRegularFlowDown) this.#working = undefined;
+    if (this.#working !== undefined && this.#working.probedAtMs < estimator.regularLostAtMs)
+      return this.#probeWorkingFlow(this.#working);
     const isTcpWanted = (this.#isTcpDue || estimator.isTcpInDoubt) && !this.#isTcpPending;
     if (mayOpen && isTcpWanted && this.target.gossip !== undefined) return this.#handshake(this.target.gossip);
     // Until a flow has had a reply, a firewall counts each of its packets as a new flow.
@@ -171,7 +183,7 @@ export class LinkScan {
   get #retryShare(): number {
     const { guard, newFlows } = this.estimator;
     if (!guard.isPaused) return 0.5;
-    return newFlows.lossesAtRest > 0 && this.#suspect?.fates.has(true) === true ? 0 : 0.9;
+    return newFlows.slowPaceLosses > 0 && this.#suspect?.fates.has(true) === true ? 0 : 0.9;
   }
 
   async #handshake(to: NonNullable<ScanTarget["gossip"]>): Promise<void> {
@@ -222,10 +234,21 @@ export class LinkScan {
       open.pending -= 1;
       if (hasReply !== undefined) this.estimator.add({ isLost: !hasReply, history: historyOf(open), ...probe });
       if (hasReply !== undefined) open.fates.add(hasReply);
+      if (hasReply === true && this.estimator.isRegularFlowDown) this.#working ??= { open, probedAtMs: probe.atMs };
       if (hasReply === false && kind === "retry") open.lostRetries += 1;
       else if (hasReply === false) this.#considerAsSuspect(open);
       this.#closeUnusedFlows();
     }));
+  }
+
+  /** The estimator does not count this probe, because its flow was chosen for getting replies. */
+  async #probeWorkingFlow(working: WorkingFlow): Promise<void> {
+    const atMs = (working.probedAtMs = this.deps.clock.nowMs());
+    const hasReply = await this.#send({ flow: working.open.flow });
+    if (hasReply === false && this.#working === working) this.#working = undefined;
+    if (hasReply !== true) return;
+    this.otherFlowWorkedAtMs = atMs;
+    this.estimator.addReply(atMs);
   }
 
   #considerAsSuspect(open: OpenFlow): void {
@@ -255,7 +278,8 @@ export class LinkScan {
   #closeUnusedFlows(): void {
     if (!this.#isRetrying && !this.estimator.arePathsSuspect) this.#suspect = undefined;
     for (const open of this.#flows) {
-      if (!this.#isClosed && (open.pending > 0 || open === this.#current || open === this.#suspect)) continue;
+      const isUsed = open.pending > 0 || [this.#current, this.#suspect, this.#working?.open].includes(open);
+      if (isUsed && !this.#isClosed) continue;
       open.flow.close();
       this.#flows.delete(open);
       this.#notePort(open);

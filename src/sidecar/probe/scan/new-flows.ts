@@ -42,7 +42,7 @@ const PASSED_FLOWS_TO_FORGET = 60;
 export class NewFlows {
   /** The share of the first probes that were lost, up to the last such loss. */
   shareRatio = 0;
-  #probes: (FlowProbe & { isAtRest: boolean })[] = [];
+  #probes: (FlowProbe & { isAtSlowPace: boolean })[] = [];
   #fastAtMs = -Infinity;
   #counts = noCounts();
   #passedInRow = 0;
@@ -58,9 +58,10 @@ export class NewFlows {
   }
 
   /** While `isSuspected`, the number of first probes that were lost at the slow pace. Otherwise 0. */
-  get lossesAtRest(): number {
+  get slowPaceLosses(): number {
     if (!this.isSuspected) return 0;
-    return this.#probes.filter(({ history, isLost, isAtRest }) => history === "fresh" && isLost && isAtRest).length;
+    return this.#probes.filter(({ history, isLost, isAtSlowPace }) => history === "fresh" && isLost && isAtSlowPace)
+      .length;
   }
 
   get isProven(): boolean {
@@ -85,7 +86,7 @@ export class NewFlows {
     const isFirst = history === "fresh";
     if (this.#probes.length === 0 && !(isFirst && isLost)) return;
     this.#count(probe, 1);
-    if (this.#probes.push({ ...probe, isAtRest: atMs - this.#fastAtMs > SETTLING_MS }) > WINDOW_PROBES)
+    if (this.#probes.push({ ...probe, isAtSlowPace: atMs - this.#fastAtMs > SETTLING_MS }) > WINDOW_PROBES)
       for (const oldest of this.#probes.splice(0, 1)) this.#count(oldest, -1);
     if (isFirst) this.#passedInRow = isLost ? 0 : this.#passedInRow + 1;
     if (isFirst && isLost) this.shareRatio = lossRatioOf(this.#counts.fresh);

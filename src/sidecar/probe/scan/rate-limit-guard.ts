@@ -17,8 +17,8 @@ export const SETTLING_MS = 5_000;
  */
 const SCORE = { perLoss: 2.5, perReply: -0.057, confirmed: 3, refuted: -4 };
 const CONFIRMATION_LIFETIME_MS = 60_000;
-/** The second strike limits the pace. This many fast probes without a burst show that the first one was chance. */
-const FAST_PROBES_TO_CLEAR_STRIKE = 300;
+/** This many fast probes without a burst end the suspicion of a rate limit. A second burst before that limits the pace. */
+const FAST_PROBES_TO_END_SUSPICION = 300;
 const SLOW_PACE_MS = 86_400_000;
 /** A flow on a bad path also loses a burst. The link can have a rate limit as well, so only this many are excused. */
 const MAX_EXCUSED_BURSTS = 2;
@@ -39,8 +39,8 @@ export class RateLimitGuard {
   #probes = 0;
   #excusedBursts = 0;
   #confirmedUntilMs = 0;
-  /** Positive after a first strike. */
-  #fastProbesToClearStrike = 0;
+  /** Positive while a rate limit is suspected. */
+  #fastProbesToEndSuspicion = 0;
 
   get isPaused(): boolean {
     return this.#pause !== undefined;
@@ -50,7 +50,7 @@ export class RateLimitGuard {
   add(probe: { isLost: boolean; isFast: boolean; isRetry: boolean; atMs: number }, isKnownToLose: boolean): boolean {
     const { isLost, isFast, isRetry, atMs } = probe;
     if (this.#pause !== undefined) return !isFast && this.#test(this.#pause, isLost, atMs);
-    if (isFast && this.#fastProbesToClearStrike > 0) this.#fastProbesToClearStrike -= 1;
+    if (isFast && this.#fastProbesToEndSuspicion > 0) this.#fastProbesToEndSuspicion -= 1;
     // Retries are sent on flows that lose, so they overstate the link's loss.
     if (isRetry) return false;
     this.#probes += 1;
@@ -76,19 +76,19 @@ export class RateLimitGuard {
     this.#pause = undefined;
     this.#losses = [];
     this.#confirmedUntilMs = atMs + CONFIRMATION_LIFETIME_MS;
-    this.#fastProbesToClearStrike = 0;
+    this.#fastProbesToEndSuspicion = 0;
   }
 
   /** Notes that the fast pace seems to have caused loss or silence. */
-  strike(atMs: number): void {
-    const isSecond = this.#fastProbesToClearStrike > 0;
-    this.#fastProbesToClearStrike = isSecond ? 0 : FAST_PROBES_TO_CLEAR_STRIKE;
+  suspectLimit(atMs: number): void {
+    const isSecond = this.#fastProbesToEndSuspicion > 0;
+    this.#fastProbesToEndSuspicion = isSecond ? 0 : FAST_PROBES_TO_END_SUSPICION;
     if (isSecond) this.limitedUntilMs = atMs + SLOW_PACE_MS;
   }
 
-  #strikeUnlessExcused(atMs: number): void {
+  #suspectLimitUnlessExcused(atMs: number): void {
     if (this.expectsBadPath && this.#excusedBursts < MAX_EXCUSED_BURSTS) this.#excusedBursts += 1;
-    else this.strike(atMs);
+    else this.suspectLimit(atMs);
   }
 
   #test(pause: Pause, isLost: boolean, atMs: number): boolean {
@@ -102,7 +102,7 @@ export class RateLimitGuard {
     }
     this.#pause = undefined;
     this.#losses = [];
-    if (pause.wasFast) this.#strikeUnlessExcused(atMs);
+    if (pause.wasFast) this.#suspectLimitUnlessExcused(atMs);
     return true;
   }
 }

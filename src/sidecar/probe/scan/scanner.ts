@@ -1,10 +1,12 @@
 /**
- * Sets the pace of the scans of this node's links (link-scan.ts). At rest, each link gets one packet every four
- * seconds. A link whose estimator has a doubt, or whose peer asks for it, is examined at up to ten packets a second.
- * Only two links are examined at once, in turns.
+ * Sets the pace of the scans of this node's links (link-scan.ts). This directory uses these terms:
  *
- * If several links are faulty or in doubt, the cause may be this node. The scanner then sweeps: it examines the other
- * links too, and asks their peers to scan back, two at a time. The diagnosis thus gets both ends' word on each link.
+ *   slow pace     One packet every four seconds, which an idle link gets.
+ *   doubt         A result that could begin, change or end a fault, but needs more probes (link-estimator.ts).
+ *   examination   The fast pace of up to ten packets a second, for a link that has a doubt or whose peer asks for it.
+ *                 Only two links are examined at once, in turns.
+ *   sweep         An examination of this node's other links, whose peers are asked to scan back, two at a time. It
+ *                 follows if several links are faulty or in doubt, because the cause may then be this node.
  */
 import { mayContinue, type ScanResult, usualLossOf } from "../../../beacon/diagnosis/detect/loss.js";
 import { MIN_INTERRUPTION_PROBES } from "../../../beacon/diagnosis/detect/loss-window.js";
@@ -32,7 +34,7 @@ export interface ScannerDeps {
 /** All times are on the monotonic clock. */
 interface ScannedLink {
   scan: LinkScan;
-  /** The link's steps at rest, which also run while it is examined, are counted to time its checks. */
+  /** The number of slow steps so far, which times the link's checks. They are counted during an examination too. */
   slowSteps: number;
   steppedAtMs: number;
   isExamined: boolean;
@@ -45,26 +47,26 @@ interface ScannedLink {
   sweptUntilMs: number;
   /** The end of the last rate limit that was reported, in Unix milliseconds. */
   limitedUntilMs: number;
-  /** A time in Unix milliseconds. */
+  /** When the link's scan began, in Unix milliseconds. */
   addedAtMs: number;
 }
 
-/** A scan at rest sends one packet for so many regular probes, but never more often than MIN_SLOW_STEP_MS. */
+/** The slow pace has one step for this many regular probes, but at most one in MIN_SLOW_STEP_MS. */
 const REGULAR_PROBES_PER_SLOW_STEP = 4;
 const MIN_SLOW_STEP_MS = 4_000;
 /** This many links take their slow step together, because waking the thread costs more than a probe. */
 const LINKS_PER_WAKE_UP = 3;
 const SLOW_STEPS_PER_CHECK = 30;
-/** An interruption begins with this many extra steps, which find a good path even if half of them are dead. */
-const STEPS_AT_INTERRUPTION = 8;
+/** These extra steps look for a good path until an interruption becomes an outage. Half of the paths can be dead. */
+const STEPS_AT_INTERRUPTION = 10;
 const FAST_STEP_MS = 100;
 /** Even if a slow step is out of turn, it keeps this distance from the previous one. */
 const MIN_FLOW_SPACING_MS = 500;
 /**
- * One hiccup of a healthy node makes all its peers examine it. Without a sign of a fault, they share what its probes
- * and gossip at rest leave of this rate. A limit of 100 packets a second then has room for the bursts of regular rounds.
+ * The packets that a node may receive while its peers examine it without a sign of a fault, and those that each idle
+ * link takes of them. One hiccup makes all peers examine a node, and that must not trip a limit of 100 packets a second.
  */
-const CAUTIOUS_INPUT_PER_S = { total: 62, atRestPerLink: 4 };
+const CAUTIOUS_INPUT_PER_S = { total: 62, perIdleLink: 4 };
 const MAX_EXAMINED_LINKS = 2;
 const TURN_MS = 10_000;
 const MAX_ASKED_PEERS = 2;
@@ -80,7 +82,7 @@ const MAX_REQUEST_MS = 30_000;
 const MIN_REQUEST_INTERVAL_MS = 60_000;
 const MIN_SWEEP_INTERVAL_MS = 60_000;
 const DOUBTFUL_LINKS_FOR_SWEEP = 3;
-/** If half of the paths are dead, it takes a few ports to find a good one. */
+/** How often a link's regular probes may change their port. If half of the paths are dead, they need a few tries. */
 const PORT_CHANGES = { perS: 1 / 600, burst: 4 };
 /**
  * The budget for examinations earns this many probes for each regular probe, and saves up to MAX_BUDGET_PROBES. Hints
@@ -109,7 +111,7 @@ export class Scanner {
   readonly #links = new Map<string, ScannedLink>();
   readonly #budget = new TokenBucket(0, MAX_BUDGET_PROBES);
   #callers: readonly ScanTarget[] = [];
-  #isResting = false;
+  #isSlowPaceRunning = false;
   #reservations = 0;
   #reservedId: string | undefined;
   /** These peers are still to be asked to scan back, and those that were asked scan until these times. */
@@ -138,7 +140,7 @@ export class Scanner {
       if (before.isFailed !== target.isFailed || before.mtu !== target.mtu) scan.check(before.mtu !== target.mtu);
     }
     this.#budget.setRate((BUDGET_PER_REGULAR_PROBE * targets.length * 1_000) / this.deps.intervalMs, MAX_BUDGET_PROBES);
-    if (!this.#isResting) void this.#scanAtRest();
+    if (!this.#isSlowPaceRunning) void this.#runSlowPace();
   }
 
   /** Counts the outcome of a regular probe. */
@@ -150,8 +152,8 @@ export class Scanner {
     estimator.add({ kind: "regular", isLost: outcome === "lost", atMs: sentAtMs, isFast: false });
     // New flows show whether only the regular flow is down, and a handshake whether the host is up.
     const { regularLostInRow: lostInRow } = estimator;
-    if (lostInRow >= MIN_INTERRUPTION_PROBES && lostInRow < MIN_INTERRUPTION_PROBES + STEPS_AT_INTERRUPTION)
-      this.#stepSlowly(link);
+    const isEarly = lostInRow < MIN_INTERRUPTION_PROBES + STEPS_AT_INTERRUPTION;
+    if (estimator.isRegularFlowDown && (isEarly || !estimator.isSilent)) this.#stepSlowly(link);
     if (lostInRow === MIN_INTERRUPTION_PROBES) scan.check();
     if (outcome === "lost" || estimator.doubt !== undefined) this.#judge(link);
   }
@@ -211,6 +213,8 @@ export class Scanner {
         counts: { sent: counts.sent, lost: counts.lost },
         passed: { sinceMs: link.addedAtMs, ...passed },
         passingSinceMs,
+        repliedAtMs: estimator.repliedAtMs,
+        otherFlowWorkedAtMs: link.scan.otherFlowWorkedAtMs,
         found: [...estimator.found],
         tcpPasses: tcpPasses && estimator.isSilent,
         isInDoubt,
@@ -239,10 +243,10 @@ export class Scanner {
   }
 
   /** Steps through the links in small groups. The pauses are random, so that the sidecars of a cluster never align. */
-  async #scanAtRest(): Promise<void> {
+  async #runSlowPace(): Promise<void> {
     const { clock, random, signal, intervalMs } = this.deps;
     const stepMs = Math.max(MIN_SLOW_STEP_MS, REGULAR_PROBES_PER_SLOW_STEP * intervalMs);
-    this.#isResting = true;
+    this.#isSlowPaceRunning = true;
     for (let group = 0, isFirst = true; this.#links.size > 0 && signal?.aborted !== true; isFirst = false) {
       const groups = Math.ceil(this.#links.size / LINKS_PER_WAKE_UP);
       await clock.sleep(
@@ -255,7 +259,7 @@ export class Scanner {
         this.#stepSlowly(link);
       }
     }
-    this.#isResting = false;
+    this.#isSlowPaceRunning = false;
   }
 
   #stepSlowly(link: ScannedLink): void {
@@ -350,7 +354,7 @@ export class Scanner {
   #stepMs({ scan, wantedUntilMs }: ScannedLink): number {
     const isAsked = this.deps.clock.monoMs() < wantedUntilMs;
     if (isAsked || scan.estimator.doubt === "sign") return FAST_STEP_MS;
-    const perS = CAUTIOUS_INPUT_PER_S.total / this.#links.size - CAUTIOUS_INPUT_PER_S.atRestPerLink;
+    const perS = CAUTIOUS_INPUT_PER_S.total / this.#links.size - CAUTIOUS_INPUT_PER_S.perIdleLink;
     return Math.max(FAST_STEP_MS, 1_000 / Math.max(1, perS));
   }
 

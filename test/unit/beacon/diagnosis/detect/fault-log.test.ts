@@ -337,6 +337,32 @@ describe("FaultLog", () => {
   });
 });
 
+describe("FaultLog: a dead flow of the regular probes", () => {
+  /** Lets time pass, in which the scan sees these signs of life every second. */
+  function passWith(node: JudgingNode, seconds: number, ...signs: ("repliedAtMs" | "otherFlowWorkedAtMs")[]) {
+    for (let left = seconds; left > 0; left -= 1) {
+      const times = Object.fromEntries(signs.map((sign) => [sign, START_MS + node.second * MS]));
+      node.scan = { faults: [], tcpPasses: false, ...times };
+      node.pass(1);
+    }
+    return node;
+  }
+
+  test("is neither an outage nor an interruption while another flow works", () => {
+    const node = new JudgingNode({ b: during(60, 100, lost), ...others }).pass(64);
+    expect(passWith(node, 35, "repliedAtMs", "otherFlowWorkedAtMs").pass(60).faults()).toEqual([]);
+  });
+
+  test("is an outage from the last reply on any flow, until another flow works", () => {
+    const node = new JudgingNode({ b: during(60, 400, lost), ...others }).pass(64);
+    expect(passWith(node, 17, "repliedAtMs").pass(20).open()).toMatchObject([{ what: "no-answer", sinceS: 80 }]);
+    expect(passWith(node, 1, "repliedAtMs").open()).toMatchObject([{ what: "no-answer", sinceS: 80 }]);
+    expect(passWith(node, 5, "repliedAtMs", "otherFlowWorkedAtMs").open()).toEqual([]);
+    node.pass(15);
+    for (let second = 0; second < 10; second += 1) expect(node.pass(1).open()).toMatchObject([{ what: "no-answer" }]);
+  });
+});
+
 describe("FaultLog: counts of an earlier scan", () => {
   const loss = { what: "loss", sinceMs: START_MS, lossRatio: 0.1 } as const;
   const paths = { what: "dead-paths", sinceMs: START_MS, lossRatio: 1, shareRatio: 0.1 } as const;

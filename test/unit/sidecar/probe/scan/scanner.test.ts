@@ -260,6 +260,17 @@ describe("Scanner: faults that change", () => {
     await node.pass(120, () => node.kinds() !== "");
     expect(node.kinds()).toBe("");
   });
+
+  test("keeps showing that another flow works, if every port of the regular probes is dropped", async () => {
+    const node = await warmedUp();
+    node.impair(({ port }) => Number(port === node.regularPorts[0] || port % 2 === 0));
+    await node.pass(12);
+    for (let round = 0; round < 30; round += 1) {
+      await node.pass(5);
+      expect(node.clock.nowMs() - (node.result().otherFlowWorkedAtMs ?? 0)).toBeLessThan(10_000);
+    }
+    expectPaced(node);
+  });
 });
 
 describe("Scanner: missing evidence", () => {
