@@ -174,6 +174,7 @@ export class Prober {
       } else if (message.type === "report") {
         this.#backoff.reset(); // A worker that lives long enough to report is healthy.
         this.report = message.report;
+        for (const { id, scan } of message.report.outgoing) this.reach.setOtherFlow(id, scan?.otherFlowWorkedAtMs);
         this.events.onReport(message.report);
       } else if (message.type === "ping-sample") this.#onDemandRun?.onSample(message.sample);
       else if (message.type === "pinged") this.#onDemandRun?.done(message.result);

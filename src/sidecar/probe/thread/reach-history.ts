@@ -16,7 +16,7 @@ export interface PeerReach {
   answeredAtMs?: number;
   /**
    * The send time of the first probe in the current run of lost probes. It is absent until three in a row are lost,
-   * which takes about four seconds.
+   * which takes about four seconds, and while a scan gets replies on another flow.
    */
   silentSinceMs?: number;
 }
@@ -28,10 +28,14 @@ interface TargetHistory {
   /** The send time of the first probe after the last reply. `unanswered` counts the probes lost since then. */
   unansweredSinceMs: number;
   unanswered: number;
+  /** When the link's scan last saw another flow work. It is undefined unless that was recent. */
+  otherFlowWorkedAtMs?: number | undefined;
 }
 
 /** This many probes cover five minutes at the default probe interval. */
 const MAX_PROBES_PER_TARGET = 300;
+/** Another flow counts as working for this many regular probes. The scan confirms it after about every second one. */
+const PROBES_TO_CONFIRM_OTHER_FLOW = 6;
 
 export class ReachHistory {
   readonly #byTarget = new Map<string, TargetHistory>();
@@ -52,6 +56,14 @@ export class ReachHistory {
     }
   }
 
+  /** Takes the time from each report of the link's scan. A peer is silent only if all its flows are. */
+  setOtherFlow(id: string, workedAtMs: number | undefined): void {
+    const history = this.#byTarget.get(id);
+    if (history === undefined) return;
+    const oldestMs = history.probes.at(-PROBES_TO_CONFIRM_OTHER_FLOW)?.sentAtMs ?? 0;
+    history.otherFlowWorkedAtMs = workedAtMs !== undefined && workedAtMs >= oldestMs ? workedAtMs : undefined;
+  }
+
   /** Forgets every target that is not in `ids`. */
   retainTargets(ids: ReadonlySet<string>): void {
     for (const id of this.#byTarget.keys()) if (!ids.has(id)) this.#byTarget.delete(id);
@@ -64,7 +76,9 @@ export class ReachHistory {
 
   /** Returns an empty object if the target is not probed. */
   of(id: string): PeerReach {
-    const { answeredAtMs, unansweredSinceMs, unanswered = 0 } = this.#byTarget.get(id) ?? {};
+    const { answeredAtMs, unansweredSinceMs = 0, unanswered = 0, otherFlowWorkedAtMs } = this.#byTarget.get(id) ?? {};
+    if (unanswered > 0 && otherFlowWorkedAtMs !== undefined && otherFlowWorkedAtMs > unansweredSinceMs)
+      return { answeredAtMs: otherFlowWorkedAtMs };
     return omitUndefined({
       answeredAtMs,
       silentSinceMs: unanswered < UNRESPONSIVE_AFTER_PROBES ? undefined : unansweredSinceMs,

@@ -111,3 +111,21 @@ describe("ReachHistory", () => {
     expect(lost()).toBeGreaterThan(2);
   });
 });
+
+describe("ReachHistory.setOtherFlow", () => {
+  test("keeps a peer from being silent for as long as another flow works", () => {
+    const history = new ReachHistory();
+    const loseUntil = (from: number, to: number): void => {
+      for (let sequence = from; sequence < to; sequence += 1)
+        history.add([{ id: "b", sample: { outcome: "lost", sequence, sentAtMs: sequence * 1_000 } }]);
+    };
+    loseUntil(1, 10);
+    history.setOtherFlow("b", undefined);
+    expect(history.of("b")).toEqual({ silentSinceMs: 1_000 });
+    history.setOtherFlow("b", 7_500);
+    expect(history.of("b")).toEqual({ answeredAtMs: 7_500 });
+    loseUntil(10, 15);
+    history.setOtherFlow("b", 7_500);
+    expect(history.of("b")).toEqual({ silentSinceMs: 1_000 });
+  });
+});
