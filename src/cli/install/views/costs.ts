@@ -13,8 +13,8 @@ const SENT_BITS_PER_BYTE = 8 * (8 / 6);
 /** A sidecar stops, and its successor starts and stays healthy for ten seconds. */
 const BATCH_MS = 30_000;
 const LONG_RUN_MS = 600_000;
-/** The writer of the incidents needs about 35 MB more for every 250 nodes. The rest of each step is headroom. */
-const MEMORY_STEPS = { fromNodes: 500, nodes: 250, mb: 64 };
+/** The writer of the incidents needs about 50 MB more for every 200 nodes. Each step keeps a fifth of the memory free. */
+const MEMORY_STEPS = { fromNodes: 400, nodes: 200, mb: 64 };
 
 /** The plan only recommends a size, because a larger sidecar may not fit on a full client. */
 export function memoryLines({ survey, clients, choices }: Plan): string[] {

@@ -67,9 +67,9 @@ describe("planInstall: files and tokens", () => {
 
 describe("planInstall: the sidecars' memory", () => {
   test.each([
-    { nodes: 500, recommended: undefined },
-    { nodes: 501, recommended: "256" },
-    { nodes: 1_000, recommended: "320" },
+    { nodes: 400, recommended: undefined },
+    { nodes: 401, recommended: "256" },
+    { nodes: 1_000, recommended: "384" },
   ])("for $nodes nodes, an update recommends $recommended and changes nothing", ({ nodes, recommended }) => {
     const { text, jobs } = planned(installed(manyClients(nodes)));
     expect(/--sidecar-memory (\d+)/.exec(text)?.[1]).toBe(recommended);
