@@ -30,6 +30,7 @@ const LAYERS = [
   // These are the optional features, and the policy library that only they use.
   "features/stored-defaults.ts",
   "features/pruning.ts",
+  "features/zone-history/",
   "features/incidents/",
   "features/federation/",
   "features/bandwidth/",

@@ -18,6 +18,7 @@ import { createSteering, type Steering } from "./features/steering/create.js";
 import { createHandshakes } from "./features/steering/hosts/create.js";
 import { createTraffic } from "./features/traffic/create.js";
 import { createWatchdog } from "./features/watchdog/create.js";
+import { createZoneHistory } from "./features/zone-history/create.js";
 import { createRuntime } from "./runtime/runtime.js";
 import { mistypedVariables, type SidecarSettings } from "./settings.js";
 import { readInterfaces } from "./sidecar/measure/interfaces.js";
@@ -49,6 +50,7 @@ export async function runSidecar(
   const incidents = createIncidents(core, settings);
   await core.run([
     incidents,
+    createZoneHistory(core, incidents),
     createPruning(core, incidents.isWriter),
     ...placement,
     createWatchdog(core),
@@ -88,8 +90,10 @@ export async function runViewer(
   // The page reports outages itself, and the core's log messages are written for the operator of a sidecar.
   const runtime = createRuntime(pino({ enabled: false }), async () => (await readInterfaces()).value);
   const core = await createCore(settings, runtime, signal);
+  const incidents = createIncidents(core, settings);
   const features = [
-    createIncidents(core, settings),
+    incidents,
+    createZoneHistory(core, incidents),
     ...createPlacementFeatures(core, loadPlacementConfig(settings, runtime)),
     createTraffic(core, settings),
   ];

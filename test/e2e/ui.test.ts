@@ -54,6 +54,7 @@ test(
         "/page/nomad": 200,
         "/page/placement": 200,
         "/page/policies": 200,
+        "/page/zones": 200,
         "/spawn": 404,
         "/stop": 404,
         "/logs": 404,

@@ -92,6 +92,7 @@ export class HiddenJobs {
         "/metrics",
         "/page/day",
         "/page/live",
+        "/page/zones",
         "/readyz",
       ]);
       expect(await get("/page/live")).toMatch(/"name":"node-2".*"links":\[\{/);

@@ -74,6 +74,8 @@ export class SimulatedNetwork {
   impairment: Impairment = () => 0;
   /** If set, each host gossips with servers that have no sidecar, and so stays alive in Consul. */
   hasOtherServers = false;
+  /** If set, each link report counts exactly the probes of its window, which makes the simulation slower. */
+  hasExactWindows = false;
 
   constructor(
     size: number,

@@ -87,7 +87,9 @@ export class SimulatedProber {
     const atMs = this.network.time.nowMs();
     const scans = this.scans.scanner.results();
     for (const [id, link] of this.#links) if (this.reach.of(id).silentSinceMs) link.linkSummary = undefined;
-    const outgoing = [...this.#links].map(([id, link]) => new LinkMeasurements(id, link, scans.get(id), atMs));
+    const outgoing = [...this.#links].map(
+      ([id, link]) => new LinkMeasurements(id, link, scans.get(id), atMs, !this.network.hasExactWindows),
+    );
     const seenWithin = (ms: number) => [...this.#incoming].filter(([, seen]) => atMs - seen.atMs < ms);
     const dropped = { "unknown-peer": this.#unknownSenderProbes };
     this.report = {
@@ -186,6 +188,7 @@ class LinkMeasurements {
     private readonly source: Link,
     readonly scan: OutgoingLink["scan"],
     private readonly atMs: number,
+    private readonly mayReuse: boolean,
   ) {
     this.exchanges = source.session.exchanges;
   }
@@ -198,7 +201,7 @@ class LinkMeasurements {
   get link(): LinkSummary {
     const { source, atMs } = this;
     const last = source.linkSummary;
-    if (last?.rtt !== undefined && atMs - last.endMs <= 1_000 * last.sent * MAX_UNSUMMARIZED_SHARE)
+    if (this.mayReuse && last?.rtt !== undefined && atMs - last.endMs <= 1_000 * last.sent * MAX_UNSUMMARIZED_SHARE)
       return { ...last, startMs: atMs - LINK_WINDOW_MS, endMs: atMs };
     return (source.linkSummary = source.linkWindow.summary(atMs));
   }

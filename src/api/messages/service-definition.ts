@@ -69,6 +69,10 @@ export const IncidentsDefinition = defineService("ibrl.v1.Incidents", ibrl.v1, {
   List: ["IncidentsQuery", "IncidentDocuments", "reader"],
 });
 
+export const ZoneHistoryDefinition = defineService("ibrl.v1.ZoneHistory", ibrl.v1, {
+  GetDay: ["ZoneHistoryQuery", "ZoneHistoryDocuments", "reader"],
+});
+
 export const BillsDefinition = defineService("ibrl.v1.Bills", ibrl.v1, {
   Read: ["BillQuery", "stream NodeUsage", "reader"],
 });

@@ -1,16 +1,16 @@
 /** Reads the stored incidents from a sidecar or from Consul, and verifies each of them. */
+import type { ConsulApi, ReadOptions } from "../../agents/consul/api.js";
 import type { Signed } from "../../beacon/records/envelope.js";
 import { type IncidentListing, type IncidentQuery, listingOf } from "../../features/incidents/listing.js";
 import {
   type IncidentRecord,
   INCIDENTS_PREFIX,
   leaseKey,
+  listPrefix,
   MAX_DOCUMENT_BYTES,
   verifyIncident,
   verifyLease,
 } from "../../features/incidents/store/documents.js";
-import { clientsKey } from "../../features/incidents/store/roster-keeper.js";
-import { rosterKey } from "../../sidecar/view/roster.js";
 import type { ClusterSource } from "./source.js";
 import { errorMessage } from "../../runtime/error-message.js";
 
@@ -41,13 +41,9 @@ export async function readIncidents(
     documents: [],
     problem: errorMessage(error),
   }));
-  const [lease] = documents.flatMap(
-    ({ key, value }) => (isKey(leaseKey, key) && verifyLease(key, value)?.record) || [],
-  );
+  const [lease] = documents.flatMap(({ key, value }) => (isLeaseKey(key) && verifyLease(key, value)?.record) || []);
   const verified = documents.flatMap(({ key, value }) =>
-    [leaseKey, rosterKey, clientsKey].some((keyOf) => isKey(keyOf, key))
-      ? []
-      : { key, signed: verifyIncident(key, value) },
+    isLeaseKey(key) ? [] : { key, signed: verifyIncident(key, value) },
   );
   const records = verified.flatMap(({ signed }) => signed ?? []);
   // A sidecar that has lost Consul has an old lease, which does not show that the writer is gone.
@@ -60,9 +56,14 @@ export async function readIncidents(
   };
 }
 
-/** Returns whether the key is the one that `keyOf` gives for its datacenter. */
-function isKey(keyOf: (datacenter: string) => string, key: string): boolean {
-  return key === keyOf(key.split("/").at(-2) ?? "");
+function isLeaseKey(key: string): boolean {
+  return key === leaseKey(key.split("/").at(-2) ?? "");
+}
+
+/** Returns the datacenters that have keys below `incidents/`, which is usually one. Rejects with ConsulError. */
+export async function storedDatacenters(consul: Pick<ConsulApi, "kvKeys">, options: ReadOptions): Promise<string[]> {
+  const { value: keys } = await consul.kvKeys(INCIDENTS_PREFIX, { ...options, separator: "/" });
+  return keys.flatMap((key) => /^([^/]+)\/$/.exec(key.slice(INCIDENTS_PREFIX.length))?.[1] ?? []);
 }
 
 async function readDocuments(
@@ -71,8 +72,13 @@ async function readDocuments(
   signal: AbortSignal,
 ): Promise<Documents> {
   if (endpoint.kind === "consul") {
-    const options = { consistency: "stale", timeoutMs: READ_TIMEOUT_MS, maxValueBytes: MAX_DOCUMENT_BYTES } as const;
-    return { documents: (await endpoint.consul.kvList(INCIDENTS_PREFIX, { ...options, signal })).value };
+    const options = { consistency: "stale", timeoutMs: READ_TIMEOUT_MS, signal } as const;
+    // A read of the whole prefix would also fetch the zones' history, which can have 2 MB.
+    const reads = (await storedDatacenters(endpoint.consul, options)).flatMap((datacenter) => [
+      endpoint.consul.kvList(listPrefix(datacenter), { ...options, maxValueBytes: MAX_DOCUMENT_BYTES }),
+      endpoint.consul.kvGet(leaseKey(datacenter), options),
+    ]);
+    return { documents: (await Promise.all(reads)).flatMap(({ value }) => value ?? []) };
   }
   const [{ callSidecar }, { ApiError }, { IncidentsDefinition }] = await Promise.all([
     import("../../api/client/client.js"),

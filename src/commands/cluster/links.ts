@@ -12,6 +12,11 @@ import { linkMatrix } from "../../cli/listings/link-matrix.js";
 import { zoneLinksDocument, zoneLinksTable } from "../../cli/listings/zone-links.js";
 import type { ClusterCache } from "../../beacon/quality/cluster-cache.js";
 import { withNomadName } from "../../cli/sources/nomad-names.js";
+import { UsageError } from "../../cli/command/failure.js";
+import type { SourceFlags } from "../../cli/command/flags/flags.js";
+import { parsePastTimeFlag } from "../../cli/command/flags/time-flag.js";
+import { withSource } from "../../cli/sources/source.js";
+import { stdoutTableOptions } from "../../cli/terminal/columns.js";
 
 /** In a larger cluster, unprobed pairs are counted instead of listed, unless the user asks for them. */
 const MAX_NODES_FOR_ALL_PAIRS = 100;
@@ -34,6 +39,7 @@ export default class ClusterLinks extends ReadingCommand {
     "",
     "node-1 --watch --interval 2s",
     "--by zone",
+    "--by zone --at 'yesterday 14:05'",
     "--matrix --consul",
     "--json --strict",
   );
@@ -50,10 +56,21 @@ export default class ClusterLinks extends ReadingCommand {
       options: ["zone"] as const,
       exclusive: ["all", "matrix"],
     })(),
+    at: Flags.string({
+      summary:
+        "Show the zones' links and the incidents at this time of the last 30 days, in UTC: 14:05, 'yesterday 14:05', " +
+        "2026-11-29T14:05+01:00, or how long ago (3h). Implies --by zone.",
+      helpValue: "TIME",
+      exclusive: ["all", "matrix", "watch", "node", "filter", "strict", "fail-on"],
+    }),
   };
 
   async run() {
     const { args, flags, metadata } = await this.parse(ClusterLinks);
+    const atMs = parsePastTimeFlag("--at", flags.at, Date.now());
+    if (atMs !== undefined && args.node !== undefined)
+      throw new UsageError("Give a node or --at, not both. The history is kept only by zone.");
+    if (atMs !== undefined) return this.#showPast(Math.max(0, Math.floor(atMs)), flags);
     const isSorted = metadata.flags["sort"]?.setFromDefault !== true;
     const named = (nodes: readonly NodeView[]): NodeView | undefined =>
       args.node === undefined ? undefined : selectNodes(nodes, [args.node])[0];
@@ -108,5 +125,13 @@ export default class ClusterLinks extends ReadingCommand {
         return linksDocument(links, silent, unprobed);
       },
     });
+  }
+
+  async #showPast(atMs: number, flags: SourceFlags) {
+    const view = await import("../../cli/listings/past-zone-links.js");
+    const past = await withSource(flags, (source) => view.readPastZoneLinks(source, atMs));
+    this.log(view.pastZoneLinksText(past, stdoutTableOptions(), Date.now()));
+    for (const warning of past.warnings) this.logToStderr(`warning: ${warning}`);
+    return view.pastZoneLinksDocument(past);
   }
 }

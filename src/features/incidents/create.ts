@@ -14,7 +14,7 @@ import { LeaderMessages } from "./notify/leader-messages.js";
 import { NoticeFile } from "./notify/notice-file.js";
 import { Notifier } from "./notify/notifier.js";
 import { postMessage } from "./notify/post.js";
-import { clusterObserver, readAllNodes } from "./observer.js";
+import { clusterObserver, type ObservedNetwork, readAllNodes } from "./observer.js";
 import type { incidentSettings } from "./settings.js";
 import { Departures } from "./store/departures.js";
 import { IncidentStore } from "./store/incident-store.js";
@@ -35,11 +35,17 @@ const FAILURE_MEMORY_MS = 200_000;
 /** No message waits this long for a receiver that works. */
 const OVERDUE_AFTER_MS = 120_000;
 
+export interface Incidents extends Feature {
+  isWriter: () => boolean;
+  /** Returns the network as the writer's last round saw it, but only once. */
+  takeNetwork: () => ObservedNetwork | undefined;
+}
+
 export function createIncidents(
   core: Core,
   settings: ReturnType<typeof incidentSettings>,
   { post, observe } = { post: postMessage, observe: clusterObserver(core) },
-): Feature & { isWriter: () => boolean } {
+): Incidents {
   const { self, watch, view } = core;
   const { clock, random, logger, metrics } = core.runtime;
   const { consul, consulHealth } = core.agents;
@@ -53,7 +59,7 @@ export function createIncidents(
       { file: settings.emptyWebhookFile },
       "this sidecar sends no notifications, because its --notify-url-file is empty",
     );
-  if (!settings.incidents) return { loops: {}, calls, isWriter: () => false };
+  if (!settings.incidents) return { loops: {}, calls, isWriter: () => false, takeNetwork: () => undefined };
 
   const signing = () => {
     const state = self.records?.state;
@@ -120,6 +126,7 @@ export function createIncidents(
   const departures = createDepartures(core, lease);
   const gaps = new Gaps();
   const store = new IncidentStore(consul);
+  let network: ObservedNetwork | undefined;
   const writer: Writer = new Writer({
     lease,
     store,
@@ -129,6 +136,7 @@ export function createIncidents(
     observe: async (signal) => {
       const observation = await observe(signal);
       if (observation === undefined) return undefined;
+      ({ network } = observation);
       const gap = await gaps.gapOf(lease.lapse, async () => (await view.peek()) ?? []);
       return {
         gap,
@@ -149,6 +157,11 @@ export function createIncidents(
   return {
     calls,
     isWriter: () => lease.isHeld,
+    takeNetwork: () => {
+      const taken = network;
+      network = undefined;
+      return taken;
+    },
     publishes: { stateFields: () => (unsentAgeMs() > OVERDUE_AFTER_MS ? { hasOverdueMessage: true } : {}) },
     loops: {
       "incident writer": (signal) => lease.run(signal),

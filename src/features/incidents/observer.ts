@@ -4,6 +4,7 @@ import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { type Client, clientsOf, currentStatesOf } from "../../beacon/diagnosis/reach/calls.js";
 import { silenceLookup } from "../../beacon/diagnosis/silences/matching.js";
 import type { EndedFault, Fault } from "../../beacon/diagnosis/summary/faults.js";
+import { unresponsiveNodes } from "../../beacon/diagnosis/summary/unanswered.js";
 import { isStillReported } from "../../beacon/diagnosis/summary/watched-hosts.js";
 import { healthForIncidentsOf } from "../../beacon/diagnosis/verdict.js";
 import type { Incident } from "../../beacon/incidents/incident.js";
@@ -30,12 +31,24 @@ import { Restarts } from "./restarts.js";
 import { SeenCauses } from "./seen-causes.js";
 import { SideEffectWaits } from "./side-effects.js";
 import { SustainedLoss } from "./sustained-loss.js";
-import type { WriterDeps } from "./writer.js";
+import type { Observation } from "./tracker.js";
 
 /** The actions of --nomad-eligibility only annotate an incident, so every third round is soon enough to read them. */
 const LEDGER_INTERVAL_MS = 15_000;
 
-export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): WriterDeps["observe"] {
+/** The cluster as one round of the writer has read it. */
+export interface ObservedNetwork {
+  atMs: number;
+  nodes: readonly NodeView[];
+  links: readonly LinkView[];
+  unresponsive: readonly NodeView[];
+}
+
+type Observer = (
+  signal: AbortSignal,
+) => Promise<(Omit<Observation, "previous"> & { network?: ObservedNetwork }) | undefined>;
+
+export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): Observer {
   const { view, watch, self } = core;
   const { clock } = core.runtime;
   const readActions = actionReader(core);
@@ -72,6 +85,7 @@ export function clusterObserver(core: Core, diagnose = healthForIncidentsOf): Wr
     const awaitsSidecar = unannouncedRestarts.update(nodes, nowMs);
     const awaitsGroup = outageWait.update(nodes, clock.monoMs());
     return {
+      network: { atMs: nowMs, nodes, links, unresponsive: unresponsiveNodes(nodes, verdict) },
       present,
       ended,
       actions: await readActions([...present, ...ended], signal),

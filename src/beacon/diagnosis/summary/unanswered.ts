@@ -53,7 +53,7 @@ export function linksIncludingDownNodes(
  * Returns the unresponsive nodes. It leaves out nodes whose Consul agent alone is down, or that Consul lost through a
  * network fault.
  */
-function unresponsiveNodes(nodes: readonly NodeView[], { missed, silenced }: DownNodes): NodeView[] {
+export function unresponsiveNodes(nodes: readonly NodeView[], { missed, silenced }: DownNodes): NodeView[] {
   const lost = [...missed, ...silenced.flatMap((finding) => finding.lost ?? [])];
   const names = new Set(lost.filter(({ cause }) => cause === undefined).map(({ node }) => node));
   return nodes.filter(({ name, fault }) => names.has(name) && fault?.what !== "agent-down");

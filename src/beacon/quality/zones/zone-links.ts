@@ -6,7 +6,7 @@ import type { LinkValues, LinkView } from "../links.js";
 import { hasEnoughProbesToJudge } from "../peer-measurements.js";
 import { median } from "../statistics.js";
 
-interface ZonePair {
+export interface ZonePair {
   zone: string | undefined;
   peerZone: string | undefined;
 }
@@ -15,6 +15,8 @@ interface ZonePair {
 export interface ZonedLink extends ZonePair, Pick<LinkValues, "isExact"> {
   /** The median round-trip time. It is undefined if no reply was timed. */
   latencyUs: number | undefined;
+  /** The highest round-trip time, if the link stands for a period. */
+  peakLatencyUs?: number | undefined;
   /** The round-trip loss, from 0 to 1. */
   lossRatio: number | undefined;
 }
@@ -40,11 +42,14 @@ export function summarizeByZone(links: readonly ZonedLink[]): ZoneLinks[] {
       zone: group[0].zone,
       peerZone: group[0].peerZone,
       links: group.length,
-      latencyUs: medianAndWorst(group.map(({ latencyUs }) => latencyUs)),
+      latencyUs: medianAndWorst(
+        group.map(({ latencyUs }) => latencyUs),
+        group.map(({ peakLatencyUs }) => peakLatencyUs),
+      ),
       lossRatio: medianAndWorst(group.map(({ lossRatio }) => lossRatio)),
       isExact: group.every(({ latencyUs, isExact }) => latencyUs === undefined || isExact),
     }))
-    .sort((a, b) => compareZones(a.zone, b.zone) || compareZones(a.peerZone, b.peerZone));
+    .sort(compareZonePairs);
 }
 
 /**
@@ -57,11 +62,19 @@ export function linksByZone(links: readonly LinkView[], nodes: readonly NodeView
     links
       .filter((link) => link.isUnanswered === true || hasEnoughProbesToJudge(link))
       .map(({ a, b, rtt, lossRatio, isExact }) => {
-        const [ofA, ofB] = [zones.get(a.name), zones.get(b.name)];
-        const [zone, peerZone] = compareZones(ofA, ofB) <= 0 ? [ofA, ofB] : [ofB, ofA];
+        const { zone, peerZone } = zonePairOf(zones.get(a.name), zones.get(b.name));
         return { zone, peerZone, latencyUs: rtt?.p50Us, lossRatio, ...(isExact && { isExact }) };
       }),
   );
+}
+
+/** Returns the same pair for both orders of the zones. */
+export function zonePairOf(a: string | undefined, b: string | undefined): ZonePair {
+  return compareZones(a, b) <= 0 ? { zone: a, peerZone: b } : { zone: b, peerZone: a };
+}
+
+export function compareZonePairs(a: ZonePair, b: ZonePair): number {
+  return compareZones(a.zone, b.zone) || compareZones(a.peerZone, b.peerZone);
 }
 
 /** Orders zones by name, with the nodes without a zone last. */
@@ -71,8 +84,14 @@ function compareZones(a: string | undefined, b: string | undefined): number {
   return compareNames(a, b) || Number(a > b) - Number(a < b);
 }
 
-function medianAndWorst(values: readonly (number | undefined)[]): MedianAndWorst | undefined {
+function medianAndWorst(
+  values: readonly (number | undefined)[],
+  peaks: readonly (number | undefined)[] = [],
+): MedianAndWorst | undefined {
   const middle = median(values);
   if (middle === undefined) return undefined;
-  return { median: middle, worst: values.reduce<number>((worst, value) => Math.max(worst, value ?? worst), middle) };
+  return {
+    median: middle,
+    worst: [...values, ...peaks].reduce<number>((worst, value) => Math.max(worst, value ?? worst), middle),
+  };
 }

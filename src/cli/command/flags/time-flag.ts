@@ -35,12 +35,16 @@ export function parseTimeFlag(flag: string, text: string | undefined, nowMs: num
   return day === undefined ? ms + Math.floor((nowMs + CLOCK_MARGIN_MS - ms) / DAY_MS) * DAY_MS : ms;
 }
 
-/** Parses --since. A time in the future is rejected, because its empty result would look like good news. */
 export function parseSinceFlag(text: string | undefined, nowMs: number): number | undefined {
-  const ms = parseTimeFlag("--since", text, nowMs);
+  return parsePastTimeFlag("--since", text, nowMs);
+}
+
+/** Rejects a time in the future, because its empty result would look like good news. */
+export function parsePastTimeFlag(flag: string, text: string | undefined, nowMs: number): number | undefined {
+  const ms = parseTimeFlag(flag, text, nowMs);
   if (ms === undefined || ms <= nowMs + CLOCK_MARGIN_MS) return ms;
   const now = `${new Date(nowMs).toISOString().slice(0, 16)}Z`;
-  throw new UsageError(`--since: ${JSON.stringify(text)} is in the future. Times are in UTC, and it is now ${now}.`);
+  throw new UsageError(`${flag}: ${JSON.stringify(text)} is in the future. Times are in UTC, and it is now ${now}.`);
 }
 
 /** Returns the start of the day in UTC, or NaN if there is no such day. */

@@ -12,6 +12,7 @@ import { ATTESTATION } from "../../../../src/beacon/trust/attestation.js";
 import { PIN_TERMS } from "../../../../src/beacon/trust/pin-terms.js";
 import { FEDERATION_ROOT } from "../../../../src/features/federation/record.js";
 import { INCIDENT, LEASE } from "../../../../src/features/incidents/store/documents.js";
+import { ZONE_HISTORY } from "../../../../src/features/zone-history/day.js";
 import { DECISION } from "../../../../src/policy/decision/decision-codec.js";
 import { POLICY } from "../../../../src/policy/stored-policy.js";
 import { ibrl } from "../../../../src/proto/messages.js";
@@ -33,6 +34,7 @@ const SIGNED_TYPES = [
   [14, "ibrl/v1/incident-writer", LEASE],
   [15, "ibrl/v1/monthly-total", MONTHLY_TOTAL],
   [16, "ibrl/v1/pin-terms", PIN_TERMS],
+  [17, "ibrl/v1/zone-history", ZONE_HISTORY],
 ] as [type: number, domain: string, purpose: Purpose<unknown>][];
 
 function purposeOf(kind: string): Purpose<unknown> {
