@@ -18,7 +18,13 @@ import type { NodeCauseHint } from "./causes/node-causes.js";
 import type { ShortageHint } from "./causes/shortages.js";
 import type { NodeCounters } from "./causes/words.js";
 import { stallsExplainDelay } from "./detect/stalls.js";
-import { commonStartMs, type Network, networkOf, type ReportedLink } from "./evidence/network.js";
+import {
+  commonStartMs,
+  type Network,
+  networkOf,
+  NODE_OUTAGE_SPREAD_MS,
+  type ReportedLink,
+} from "./evidence/network.js";
 import { compareKinds, type FindingKind, type FaultLevel } from "./kinds.js";
 import { compareIssues, endsOf, isOutage, type LinkIssue, type LinkIssueOptions, linkIssuesOf } from "./link-issue.js";
 import { FAULT_SCOPES, isLocal, type Place, type PlacedFault, placeFaults } from "./places.js";
@@ -215,7 +221,8 @@ function buildFinding(placed: PlacedFault, nodes: SignedLinks["nodes"], nowMs: n
   const worst = issues.reduce((one, other) => (compareIssues(other, one) < 0 ? other : one));
   const alike = issues.filter(({ kind }) => kind === worst.kind);
   const times = alike.flatMap(({ sinceMs }) => sinceMs ?? []);
-  const sinceMs = times.length === 0 ? undefined : commonStartMs(times);
+  const spreadMs = place.scope === "host" && worst.kind === "no-answer" ? NODE_OUTAGE_SPREAD_MS : undefined;
+  const sinceMs = times.length === 0 ? undefined : commonStartMs(times, spreadMs);
   const shareRatio = median(alike.map((issue) => issue.shareRatio));
   const hint = isOutage(worst)
     ? findOutageHint(placed, worst, nodes)

@@ -7,7 +7,7 @@ import { ALL_OVERDUE_WORDS, newKeyWords, nomadClientWords, starvedWords } from "
 import { shortageWords } from "./causes/shortages.js";
 import { busyText, type CauseWords, causesText, noCauseText, refusalsOf } from "./causes/words.js";
 import type { Finding } from "./findings.js";
-import { type FaultFigures, type FindingKind, KINDS } from "./kinds.js";
+import { type FaultFigures, KINDS } from "./kinds.js";
 import type { BoundarySide } from "./boundaries.js";
 import type { LinkIssue } from "./link-issue.js";
 import { isLocal, type Place } from "./places.js";
@@ -97,9 +97,12 @@ export function linkIssueText(issue: FaultFigures & Pick<LinkIssue, "kind" | "on
   return KINDS[issue.kind].figuresText({ ...issue, lossRatio: issue.oneWayLossRatio ?? issue.lossRatio });
 }
 
-/** Returns "about ", to put before a time or a duration, if the kind's test is too rare for exact ones. */
-export function aboutText({ kind }: { kind: FindingKind }): string {
-  return KINDS[kind].isTestedRarely ? "about " : "";
+/**
+ * Returns "about ", to put before a time or a duration, if the fault has no exact ones. That is so if its test is rare,
+ * and for a lack of CPU, which is judged by a whole minute.
+ */
+export function aboutText({ kind, hint }: Pick<Finding, "kind" | "hint">): string {
+  return KINDS[kind].isTestedRarely || hint?.type === "starved" ? "about " : "";
 }
 
 /** The advice on a second fault says "too" in place of "first". */

@@ -10,6 +10,7 @@ import {
   locationText,
   subjectText,
 } from "../diagnosis/wording.js";
+import { timeText } from "../../base/text/figure-text.js";
 import { formatDuration, formatTimeSpan } from "../../base/text/time-text.js";
 import type { Incident } from "./incident.js";
 
@@ -87,7 +88,8 @@ export function textWithWorst(incident: Incident): string {
   return `${incidentText(incident)}${worst === "" ? "" : ` Measured: ${worst}.`}`;
 }
 
-export function worstText({ finding: { worst } }: Incident): string {
+export function worstText({ finding: { worst, hint } }: Fault): string {
+  if (worst === undefined && hint?.type === "starved") return `one packet in 20 waited ${timeText(hint.p95Us)} or more`;
   return worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst);
 }
 

@@ -8,15 +8,16 @@ import type { LinkIssue } from "../../beacon/diagnosis/link-issue.js";
 import { silenceText } from "../../beacon/diagnosis/silences/words.js";
 import { isInterruption, type PresentFault } from "../../beacon/diagnosis/summary/faults.js";
 import type { ClusterHealth } from "../../beacon/diagnosis/verdict.js";
-import { linkIssueText } from "../../beacon/diagnosis/wording.js";
+import { aboutText, linkIssueText } from "../../beacon/diagnosis/wording.js";
 import { faultMeasurementsJson, faultPortsJson, faultSidesJson } from "../../beacon/incidents/figures-json.js";
-import { type Incident, isSettled } from "../../beacon/incidents/incident.js";
+import type { Incident } from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf, endedFaultsOf } from "../../beacon/incidents/relation.js";
 import { LOCATING_MS } from "../../beacon/incidents/waits.js";
-import { incidentText, listedKindOf } from "../../beacon/incidents/wording.js";
+import { incidentText, listedKindOf, worstText } from "../../beacon/incidents/wording.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { printable } from "../terminal/printable.js";
+import { withStartOfFault } from "./fault-starts.js";
 import { outageText, presentFaultText } from "./problems.js";
 
 /** Describes one fault in the JSON output. Unknown values are null. */
@@ -32,9 +33,7 @@ type Entry = PresentFault & Partial<Incident>;
 function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[] {
   const unlisted = new Set(stored.filter(({ partOf }) => partOf === undefined));
   const ongoing = verdict.faults.map((fault) => {
-    const incident = [...unlisted].find(
-      (one) => !isSettled(one, fault.finding.sinceMs ?? Date.now()) && relationOf(fault, one) === "same",
-    );
+    const incident = [...unlisted].find((one) => isIncidentOf(fault, one));
     if (incident === undefined) return fault;
     unlisted.delete(incident);
     const { id, sinceMs, occurrences, lastSinceMs, actions } = incident;
@@ -49,6 +48,14 @@ function entriesOf(verdict: ClusterHealth, stored: readonly Incident[]): Entry[]
   const unrecorded = verdict.ended.filter((fault) => !stored.some((incident) => accountsFor(incident, fault)));
   const endMs = ({ untilMs }: Entry): number => untilMs ?? Number.MAX_VALUE;
   return [...ongoing, ...[...recorded, ...unrecorded].sort((a, b) => endMs(b) - endMs(a))];
+}
+
+/** A fault that began after an incident's end is listed on its own, until the writer has recorded its return. */
+function isIncidentOf(fault: PresentFault, incident: Incident): boolean {
+  const { untilMs = Infinity, partOf } = incident;
+  return (
+    partOf === undefined && (fault.finding.sinceMs ?? Infinity) <= untilMs && relationOf(fault, incident) === "same"
+  );
 }
 
 /** The incident's figures apply unless the fault has changed its kind. */
@@ -71,10 +78,24 @@ export function presentIfWorse(incident: Incident | undefined, { faults }: Clust
 }
 
 /**
- * Gives the ended faults of the verdict the start and end of their incidents, so that the status line and the charts
- * agree with the list. An incident has exact times only for its last occurrence.
+ * Gives the faults of the verdict and their links the times of their incidents, so that the status line, the map and the
+ * charts agree with the list. An incident has exact times only for its last occurrence.
  */
 export function withIncidentTimes(verdict: ClusterHealth, stored: readonly Incident[]): ClusterHealth {
+  const snap = (ms: number, toMs = Infinity): number => (Math.abs(ms - toMs) < LOCATING_MS ? toMs : ms);
+  const ongoing = stored.filter(({ untilMs, partOf }) => untilMs === undefined && partOf === undefined);
+  const faults = verdict.faults.map((fault) => {
+    const incident = ongoing.find((one) => isIncidentOf(fault, one));
+    const { finding } = fault;
+    if (incident === undefined || finding.sinceMs === undefined) return fault;
+    const sinceMs = snap(finding.sinceMs, incident.lastSinceMs);
+    return { ...fault, occurrences: incident.occurrences, finding: { ...finding, sinceMs } };
+  });
+  const starts = [
+    ...faults.map(({ finding }) => finding),
+    ...ongoing.map(({ finding, lastSinceMs }) => ({ ...finding, sinceMs: lastSinceMs })),
+  ];
+  const dated = (issues: readonly LinkIssue[]) => issues.map((issue) => withStartOfFault(issue, starts));
   const ended = verdict.ended.map((fault) => {
     const incident = stored.find(
       (one) =>
@@ -83,16 +104,16 @@ export function withIncidentTimes(verdict: ClusterHealth, stored: readonly Incid
         accountsFor(one, fault) &&
         relationOf(fault, one) === "same",
     );
-    const snap = (ms: number, toMs = Infinity): number => (Math.abs(ms - toMs) < LOCATING_MS ? toMs : ms);
     const untilMs = snap(fault.untilMs, incident?.untilMs);
     return { ...fault, sinceMs: Math.min(untilMs, snap(fault.sinceMs, incident?.lastSinceMs)), untilMs };
   });
-  return { ...verdict, ended };
+  const { bad, degraded, silencedLinks } = verdict;
+  return { ...verdict, faults, ended, bad: dated(bad), degraded: dated(degraded), silencedLinks: dated(silencedLinks) };
 }
 
 /** The outages of Consul come first. */
 export function listFaults(verdict: ClusterHealth, stored: readonly Incident[] = []): ListedFault[] {
-  return [...verdict.silent.map(listedOutage), ...entriesOf(verdict, stored).map(listedFault)];
+  return [...listedOutages(verdict), ...entriesOf(verdict, stored).map(listedFault)];
 }
 
 export function listedFault(entry: Entry) {
@@ -117,12 +138,12 @@ export function listedFault(entry: Entry) {
     untilMs: entry.untilMs ?? null,
     /** True if the fault was still ongoing at `untilMs`, when its links were last probed. */
     cutShort: entry.isCutShort ?? false,
-    /** True if the fault is tested only every two minutes, so that its times are approximate. */
-    approximate: KINDS[finding.kind].isTestedRarely === true,
+    /** True if the fault's times can be a minute or two late. */
+    approximate: aboutText(finding) !== "",
     figures: faultMeasurementsJson(isBrief ? undefined : worst, finding.shareRatio),
     ...faultPortsJson(finding),
     /** The incident's worst figures in words. Without an incident, they are those of the worst link. Can be empty. */
-    worst: worst === undefined || worst.kind === "no-answer" ? "" : linkIssueText(worst),
+    worst: isPeakEstimate ? "" : worstText(entry),
     /** The ID is null without an incident: in a fault's first seconds, for an interruption, or without a writer. */
     id: entry.id ?? null,
     /** The fault has begun this many times, most recently at `lastSinceMs`. That time is null without an incident. */
@@ -131,6 +152,12 @@ export function listedFault(entry: Entry) {
     silence: silence === undefined ? null : { untilMs: null, ...silence, text: printable(silenceText(silence)) },
     actions: entry.actions ?? [],
   };
+}
+
+/** One outage of Consul can fail reads and writes in different ways. The first entry names its cause. */
+function listedOutages({ silent }: ClusterHealth): ListedFault[] {
+  const ofConsul = silent.find(({ source }) => source !== "this-host");
+  return silent.filter((outage) => outage.source === "this-host" || outage === ofConsul).map(listedOutage);
 }
 
 function listedOutage(outage: DependencyOutage): ListedFault {
@@ -147,7 +174,7 @@ function listedOutage(outage: DependencyOutage): ListedFault {
  * or the whole network.
  */
 export function briefFaults(verdict: ClusterHealth, stored: readonly Incident[], isShown?: (entry: Entry) => boolean) {
-  const outages = verdict.silent.map(listedOutage);
+  const outages = listedOutages(verdict);
   const entries = entriesOf(verdict, stored).filter((entry) => isShown?.(entry) ?? true);
   return [
     ...outages.map(({ kind, sinceMs, untilMs, text, id }) => ({ what: kind, hosts: [], sinceMs, untilMs, text, id })),

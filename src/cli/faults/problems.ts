@@ -34,6 +34,7 @@ import { conditionWords } from "../../beacon/incidents/wording.js";
 import { formatSinceUtc, formatUtcTime } from "../../base/text/time-text.js";
 import type { DependencyOutage } from "../../beacon/trust/node-view.js";
 import { formatDuration, pluralize } from "../terminal/format-values.js";
+import { spreadText } from "./fault-starts.js";
 import { consulAdvice } from "./outages.js";
 
 export type Sentences = readonly (string | undefined)[];
@@ -143,7 +144,9 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   const { sinceMs = worst?.sinceMs } = first;
   const since = sinceMs === undefined ? "" : ` since ${aboutText(first)}${formatUtcTime(sinceMs, nowMs)} UTC`;
   const areSeveralBusy = kind === "too-busy" && places.length > 1;
-  const figures = `${areSeveralBusy ? "their sidecars stall" : linkIssueText(worst ?? { kind, lossRatio: 1 })}${since}.`;
+  const size = areSeveralBusy ? "their sidecars stall" : linkIssueText(worst ?? { kind, lossRatio: 1 });
+  const figures = `${size}${since}.`;
+  const spread = group.length === 1 ? spreadText(first, verdict, nowMs) : undefined;
   const link = worst && linkNameText(worst);
   const isFailed =
     scope === "host" &&
@@ -154,7 +157,11 @@ function findingsProblem(group: Group<Finding>, verdict: ClusterHealth, nowMs: n
   if (link === undefined) proof = [capitalize(figures), otherLinksText(verdict)];
   else if (isFailed) proof = [failed, `Worst now: ${link}, ${figures}`, otherLinksText(verdict)];
   else if (scope === "link" && group.length === 1) proof = [capitalize(figures), otherLinksText(verdict, 1)];
+  else if (spread !== undefined) proof = [faultyLinksText(group, verdict), `Worst now: ${link}, ${size}.`, spread];
   else proof = [faultyLinksText(group, verdict), `Worst now: ${link}, ${figures}`];
+  const { occurrences = 1 } = verdict.faults.find(({ finding }) => finding === first) ?? {};
+  if (group.length === 1 && occurrences > 1 && kind !== "flapping")
+    proof = [...proof, `The fault has returned, and has now occurred ${occurrences} times.`];
   return {
     level,
     text: places.length === 1 ? findingText(first) : `${subject} ${KINDS[kind].words.several}.`,

@@ -7,12 +7,19 @@
  */
 import { hash } from "node:crypto";
 import { mergeCounters } from "../../beacon/diagnosis/causes/counters.js";
+import { NODE_OUTAGE_SPREAD_MS } from "../../beacon/diagnosis/evidence/network.js";
 import type { Finding } from "../../beacon/diagnosis/findings.js";
 import { compareKinds, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { NODE_CONDITIONS, type EndedFault, type Fault } from "../../beacon/diagnosis/summary/faults.js";
 import { causeWordsOf } from "../../beacon/diagnosis/wording.js";
 import { type Gap, isGap } from "../../beacon/incidents/gaps.js";
-import { type Incident, type IncidentAction, isSettled, RETURN_WINDOW_MS } from "../../beacon/incidents/incident.js";
+import {
+  type Incident,
+  type IncidentAction,
+  isNodeOutage,
+  isSettled,
+  RETURN_WINDOW_MS,
+} from "../../beacon/incidents/incident.js";
 import { accountsFor, relationOf, signedEndOf } from "../../beacon/incidents/relation.js";
 import { withoutQuietTime } from "../../beacon/incidents/outbox.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
@@ -438,7 +445,6 @@ function withActions(incident: Incident, actions: readonly IncidentAction[]): In
   return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };
 }
 
-/** A sidecar that stops silences all its links at once, so a link that died earlier has a fault of its own. */
-function locatingMsOf({ condition }: Fault): number {
-  return condition === "sidecar-down" ? LOCATING_MS / 4 : LOCATING_MS;
+function locatingMsOf(fault: Fault): number {
+  return isNodeOutage(fault) ? NODE_OUTAGE_SPREAD_MS : LOCATING_MS;
 }

@@ -33,6 +33,8 @@ export interface Evidence extends Network {
 
 /** The links that share a fault notice its beginning, and its end, within this time of each other. */
 export const DETECTION_SPREAD_MS = 120_000;
+/** A node that fails silences all its links at once, so a link that died this much earlier had a fault of its own. */
+export const NODE_OUTAGE_SPREAD_MS = 30_000;
 /** A typical link lies in the middle of that spread, so it notices a change this much later than the first one. */
 export const DETECTION_LAG_MS = DETECTION_SPREAD_MS / 2;
 
@@ -52,10 +54,10 @@ export function networkOf(links: Iterable<ReportedLink>, labelsOf: Network["labe
  * Returns when a fault of several links began, given each link's start. Starts long before the median are ignored,
  * because such a link had another fault then, for example one of the node at its other end.
  */
-export function commonStartMs(timesMs: readonly number[]): number {
+export function commonStartMs(timesMs: readonly number[], spreadMs = DETECTION_SPREAD_MS): number {
   const sorted = Float64Array.from(timesMs).sort();
   const medianMs = sorted[Math.floor(sorted.length / 2)] ?? 0;
-  return sorted.find((ms) => ms >= medianMs - DETECTION_SPREAD_MS) ?? medianMs;
+  return sorted.find((ms) => ms >= medianMs - spreadMs) ?? medianMs;
 }
 
 /** Returns when the last of several links recovered. Recoveries long after the median are ignored. */

@@ -3,7 +3,7 @@ import { groupBy } from "../../../base/group-by.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { NodeView } from "../../trust/node-view.js";
 import type { Diagnosis } from "../diagnosis.js";
-import { commonStartMs } from "../evidence/network.js";
+import { commonStartMs, NODE_OUTAGE_SPREAD_MS } from "../evidence/network.js";
 import type { Finding } from "../findings.js";
 import { compareIssues, endsOf } from "../link-issue.js";
 import { type EndedFault, isBadFault } from "../summary/faults.js";
@@ -34,7 +34,14 @@ export function historyOf(
   const signed = signedFaultsOf(nodes, (node) => down.has(node), nowMs);
   const outages = signed.faults.filter(({ kind, isLasting }) => isLasting && kind === "no-answer");
   const starts = groupBy(outages, ({ to }) => to.name).map(
-    (faults) => [faults[0].to.name, commonStartMs(faults.map(({ sinceMs }) => sinceMs))] as const,
+    (faults) =>
+      [
+        faults[0].to.name,
+        commonStartMs(
+          faults.map(({ sinceMs }) => sinceMs),
+          NODE_OUTAGE_SPREAD_MS,
+        ),
+      ] as const,
   );
   const episodes = episodesOf(signed);
   const { findings, clearing } = joinClearingLinks(diagnosis.findings, episodes, nowMs);

@@ -33,6 +33,8 @@ export interface PresentFault extends Fault {
   lost?: UnresponsiveHost;
   /** The node does not answer at this moment, and its peers know that it flaps. */
   flapping?: Finding;
+  /** The fault has begun this many times. Only a reader of the incidents sets it. */
+  occurrences?: number;
 }
 
 export interface EndedFault extends Fault {

@@ -206,7 +206,7 @@ describe("statusLineOf", () => {
         nodes: { 3: running("web", "cron") },
       },
       "node-3 is slow.",
-      "4 of 10 links are bad, all with node-3 at one end. Worst now: node-2 ↔ node-3, 42 ms (usually 0.5 ms) since 03:11:40 UTC.",
+      "4 of 10 links are bad, all with node-3 at one end. Worst now: node-2 ↔ node-3, 42 ms (usually 0.5 ms). It showed on node-2 ↔ node-3 at 02:41:07 UTC, and on more links at 03:11:40 UTC.",
       "Check node-3 first. 2 workloads run there: web, cron.",
     ],
     [

@@ -3,6 +3,7 @@ import type { Fault } from "../../../../src/beacon/diagnosis/summary/faults.js";
 import { type Incident, isSettled } from "../../../../src/beacon/incidents/incident.js";
 import { withDueMessage } from "../../../../src/beacon/incidents/outbox.js";
 import { incidentText, returnsText } from "../../../../src/beacon/incidents/wording.js";
+import { listedFault } from "../../../../src/cli/faults/fault-list.js";
 import { keptOf, MAX_SETTLED_INCIDENTS } from "../../../../src/features/incidents/limits.js";
 import { type Observation, trackIncidents } from "../../../../src/features/incidents/tracker.js";
 import { at, down, ended, fault } from "./some-faults.js";
@@ -55,6 +56,17 @@ describe("trackIncidents while node a does not publish", () => {
   });
 });
 
+describe("trackIncidents for a node that fails after one of its links", () => {
+  test.each([
+    { laterS: 20, texts: ["a was down for 2 min 10 s."] },
+    { laterS: 70, texts: ["a was down for 1 min 50 s.", "a ↔ b did not answer for 3 min."] },
+  ])("gives an outage that begins $laterS s later the texts $texts", ({ laterS, texts }) => {
+    const night = new Night().pass(laterS, fault(["a", "b"], 0, { kind: "no-answer" })).pass(110, down("a", laterS));
+    night.rest.endOf = () => at(laterS + 110);
+    expect(night.pass(15).texts).toEqual(texts);
+  });
+});
+
 describe("trackIncidents for a node that is short of CPU", () => {
   const starved = (p95Us: number): Fault => ({
     finding: {
@@ -65,6 +77,16 @@ describe("trackIncidents for a node that is short of CPU", () => {
       links: 0,
       hint: { type: "starved", p95Us },
     },
+  });
+
+  test("keeps its figure in the list, and gives its times as approximate", () => {
+    expect(new Night().pass(170, starved(48_000)).pass(15).incidents.map(listedFault)).toMatchObject([
+      {
+        text: expect.stringContaining("for about") as string,
+        worst: "one packet in 20 waited 48 ms or more",
+        approximate: true,
+      },
+    ]);
   });
 
   test("keeps the longest wait", () => {
