@@ -448,6 +448,13 @@ export const LONG_SUITES = [
     tests: long("web-ui"),
   },
   {
+    name: "link-charts",
+    purpose: "Reads a past delay and loss in the web UI's chart, also from a later `hypercore ui` and without Consul.",
+    needs: ["root"],
+    minutes: 10,
+    tests: long("link-charts"),
+  },
+  {
     name: "doctor",
     purpose:
       "Tests `hypercore doctor` on agents without sidecars: 20 members, Consul 1.7.3, plain and encrypted gossip, " +

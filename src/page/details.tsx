@@ -6,17 +6,8 @@ import { formatDuration, formatMedianAndP95, formatMs, formatUptime } from "../c
 import { INVALID_KNOWN_DATE_WARNING } from "../cli/faults/outages.js";
 import { presentFaultText } from "../cli/faults/problems.js";
 import type { PageLink, PageNode } from "../sidecar/view/live-state.js";
-import { closeItem, ItemLink, view } from "./address/router.js";
-import {
-  chartScaleOf,
-  LinkChart,
-  rangeAround,
-  recentRangeText,
-  scaleText,
-  shortHistoryRange,
-  startOf,
-  useLinkHistories,
-} from "./charts/days.js";
+import { CloseButton, ItemLink, view } from "./address/router.js";
+import { LinkHistory } from "./charts/link-chart.js";
 import { clusterStatus, Outdated } from "./outdated.js";
 import { DefinitionList } from "./tabs/faults.js";
 import { nomadStateOf } from "./tabs/nomad.js";
@@ -44,9 +35,7 @@ export function Details() {
   const unknown = names.find((name) => !cluster.value?.nodes.some((node) => node.name === name));
   return (
     <section class="details" aria-labelledby="details">
-      <button class="close" onClick={closeItem} aria-label="Close">
-        ×
-      </button>
+      <CloseButton />
       <h2 id="details" tabIndex={-1}>
         {names.join(" ↔ ")}
       </h2>
@@ -67,14 +56,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
   const isBack = link !== undefined && nodeNameByIndex(link.a) !== from;
   const bad = issueBetween(from, to);
   const issue = bad ?? silencedIssueBetween(from, to);
-  const { historyOf, status } = useLinkHistories([{ from, to }]);
-  const moments = historyOf({ from, to });
-  const { atMs = 0 } = cluster.value ?? {};
-  const sinceMs = issue && startOf(issue);
-  const zoom =
-    sinceMs === undefined ? shortHistoryRange([moments], atMs) : rangeAround({ sinceMs, untilMs: atMs }, atMs);
-  const chart = { from, to, moments, zoom, showsLoss: issue?.kind === "loss" };
-  const scale = chartScaleOf([chart]);
+  const sinceMs = issue?.sinceMs;
   const ends = isBack ? [...(link?.ends ?? [])].reverse() : (link?.ends ?? []);
   const end = (i: number): string | undefined => {
     const { sent = 0, received = 0, p50Us } = ends[i] ?? {};
@@ -102,13 +84,7 @@ function LinkDetails({ from, to }: { from: string; to: string }) {
           {bad === undefined && ", silenced"}.
         </p>
       )}
-      <div>
-        <Outdated what="the chart" status={status} />
-        <LinkChart {...chart} scale={scale} />
-        <p class="unit">
-          {recentRangeText(zoom)}, {scaleText(scale)}
-        </p>
-      </div>
+      <LinkHistory from={from} to={to} />
       {link === undefined ? (
         <p>These two nodes do not probe each other.</p>
       ) : (
@@ -152,6 +128,8 @@ function HostDetails({ name }: { name: string }) {
   const node = nodes[index];
   if (node === undefined || verdict === undefined) return null;
   const silences = verdict.faults.filter(({ silence, finding }) => silence && finding.nodes.includes(name));
+  const inMs = (us: number | undefined) => us && us / 1_000;
+  const last = node.isCurrent || node.latencyUs === undefined ? "" : " (last known)";
   const peers = links.filter(({ a, b }) => a === index || b === index);
   return (
     <>
@@ -160,7 +138,21 @@ function HostDetails({ name }: { name: string }) {
           ["State", hostStateText(node, verdict)[0]],
           ["Warning", node.hasUndatedKey && INVALID_KNOWN_DATE_WARNING],
           ["Silence", silences.length === 0 ? undefined : silences.map(presentFaultText).join(" ")],
-          ["Host delay", node.hostDelay && medianAndP95Text(node.hostDelay)],
+          ["Latency", `${node.isEstimated ? "about " : ""}${valueText(inMs(node.latencyUs), "latency")}${last}`],
+          ["Jitter", `${valueText(inMs(node.jitterUs), "jitter")}${last}`],
+          ["Loss", `${valueText(node.lossRatio, "loss")}${last}`],
+          [
+            "Host delay",
+            node.hostDelay && (
+              <>
+                {medianAndP95Text(node.hostDelay)}
+                <span class="hint">
+                  How long a packet that has arrived waits for the sidecar. It grows if the node is short of CPU, and is
+                  not a part of the latency.
+                </span>
+              </>
+            ),
+          ],
           ["Load", node.isTooBusy && STALLED_NODE_NOTE],
           ["Nomad", nomadStateOf(name)?.lines.join(" ")],
           ["Trust", `${node.trust}${node.detail === undefined ? "" : `: ${node.detail}`}`],

@@ -28,7 +28,7 @@ function viewerOutageLine({ silent, atMs }: PageState): Pick<StatusLine, "suspec
     ({ source, reason }) => source !== "this-host" && (source === "consul-agent" || reason === "refused"),
   );
   if (outage === undefined) return undefined;
-  const proof = `The last values are from ${formatUtcTime(outage.sinceMs, atMs)} UTC.`;
+  const proof = `The last values are from ${formatUtcTime(atMs - outage.forMs, atMs)} UTC.`;
   return outage.reason === "refused"
     ? {
         suspect: "Consul refuses your requests.",

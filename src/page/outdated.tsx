@@ -11,7 +11,7 @@ export const clusterStatus = computed((): ReadStatus => {
   const { atMs, verdict } = cluster.value ?? {};
   if (isStale.value) return { atMs, problem: isStarting.value ? "The sidecar is starting again." : NO_ANSWER };
   const outage = verdict?.silent.find(({ source }) => source !== "this-host");
-  return outage === undefined ? {} : { atMs: outage.sinceMs, problem: outageText(outage) };
+  return outage === undefined ? {} : { atMs: (atMs ?? 0) - outage.forMs, problem: outageText(outage) };
 });
 
 /** `what` names the data, as in "the incidents". */

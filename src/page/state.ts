@@ -1,11 +1,13 @@
 /** Holds the cluster as the sidecar streams it, and what the parts of the page derive from it. */
 import { batch, computed, signal } from "@preact/signals";
-import type { Finding } from "../beacon/diagnosis/findings.js";
+import { omitUndefined } from "../base/omit-undefined.js";
 import type { LinkIssue } from "../beacon/diagnosis/link-issue.js";
 import { type EndedFault, isBadFault } from "../beacon/diagnosis/summary/faults.js";
 import type { PauseStatus } from "../beacon/diagnosis/summary/pause-status.js";
 import type { Incident } from "../beacon/incidents/incident.js";
 import { withIncidentTimes } from "../cli/faults/fault-list.js";
+import { isWithinScope, toleranceMsOf } from "../cli/faults/fault-starts.js";
+import { overlaps, type TimeRange } from "./charts/steps.js";
 import { sharedNamePrefix } from "./map/matrix-bands.js";
 import type { PageLink, PageNode, PageState } from "../sidecar/view/live-state.js";
 
@@ -81,7 +83,9 @@ export const unresponsiveHosts = computed(() => {
         LinkIssue["from"],
         LinkIssue["to"],
       ];
-      const since = sinceMs === undefined ? {} : { sinceMs };
+      const since = omitUndefined({
+        sinceMs: verdict.faults.find((one) => one.node === node)?.finding.sinceMs ?? sinceMs,
+      });
       return what === "agent-down" ? [] : [[node, { ...NO_REPLY_ISSUE, from, to, ...since }]];
     }),
   );
@@ -124,21 +128,27 @@ export function pairKey(a: string, b: string): string {
 export const commonNamePrefix = computed(() => sharedNamePrefix(cluster.value?.nodes ?? []));
 export const shortName = (name: string): string => name.slice(commonNamePrefix.value.length);
 
-/** Returns true if the link was within the fault's scope. */
-export function faultAffectsLink({ finding }: EndedFault, from: string, to: string): boolean {
-  return finding.scope === "link" ? isOnLink(finding.worst, from, to) : isWithinScope(finding, from, to);
+/**
+ * Returns when the link had this fault. It must have been signed for the link, because a node's link can have stayed
+ * good, or not have existed yet. Times near those of the whole fault become these.
+ */
+export function timesOnLink(fault: EndedFault, from: string, to: string): TimeRange[] {
+  const { finding, sinceMs, untilMs } = fault;
+  if (!isWithinScope(finding, from, to)) return [];
+  const signed = linkBetween(from, to)?.faults?.filter((times) => overlaps(times, fault)) ?? [];
+  const isWorst = pairKey(finding.worst.from.name, finding.worst.to.name) === pairKey(from, to);
+  if (finding.scope === "link" || signed.length === 0) return isWorst ? [{ sinceMs, untilMs }] : [];
+  // The fault can have spread from this link. One of another kind was here for its own reason.
+  const firstMs = Math.min(
+    ...signed.map((one) => (one.kind === finding.kind ? one.sinceMs : Math.max(one.sinceMs, sinceMs))),
+  );
+  const lastMs = Math.max(...signed.map((times) => times.untilMs));
+  const snap = (ms: number, toMs: number): number => (Math.abs(ms - toMs) <= toleranceMsOf(finding) ? toMs : ms);
+  return [{ sinceMs: snap(firstMs, sinceMs), untilMs: Math.min(untilMs, snap(lastMs, untilMs)) }];
 }
 
-type FaultScope = Pick<Finding, "scope" | "nodes"> & { sides?: readonly Pick<Finding, "nodes">[] | null | undefined };
-
-export function isWithinScope(fault: FaultScope, from: string, to: string): boolean {
-  if (fault.scope === "link") return fault.nodes.includes(from) && fault.nodes.includes(to);
-  const groups = fault.sides ?? [fault];
-  return fault.scope === "cluster" || groups.every(({ nodes }) => nodes.includes(from) || nodes.includes(to));
-}
-
-export function isOnLink({ from, to }: LinkIssue, a: string, b: string): boolean {
-  return pairKey(from.name, to.name) === pairKey(a, b);
+export function faultAffectsLink(fault: EndedFault, from: string, to: string): boolean {
+  return timesOnLink(fault, from, to).length > 0;
 }
 
 export function nodeByIndex(index: number): PageNode | undefined {

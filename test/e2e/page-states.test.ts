@@ -8,10 +8,12 @@ import { gzipSync } from "node:zlib";
 import axe from "axe-core";
 import type { Browser, BrowserContext, BrowserContextOptions, CDPSession, Page, Route } from "playwright-core";
 import { formatUtcTime } from "../../src/base/text/time-text.js";
+import type { CountedProbe } from "../../src/beacon/diagnosis/detect/probes.js";
 import type { Incident } from "../../src/beacon/incidents/incident.js";
 import type { LinkFault } from "../../src/beacon/records/record.js";
 import { actionOf } from "../../src/features/steering/moves/move-step.js";
-import { cutOffTexts, DEVICES, isInSight, launchBrowser, savePicture } from "../harness/browser.js";
+import type { LinkHistory } from "../../src/sidecar/probe/links/link-history.js";
+import { cutOffTexts, DEVICES, isInSight, launchBrowser, readoutAt, savePicture } from "../harness/browser.js";
 import { builtProject } from "../harness/built-cli.js";
 import { eventually } from "../harness/cluster.js";
 import { missing, testUnless } from "../harness/needs.js";
@@ -152,12 +154,12 @@ async function accessibilityViolations(page: Page): Promise<string[]> {
 const sizeOf = (page: Page, what: string): Promise<{ y: number; height: number; x: number; width: number }> =>
   page.locator(what).first().boundingBox() as never;
 
-test("web UI: the built files total less than 72 kB gzipped", () => {
+test("web UI: the built files total less than 76 kB gzipped", () => {
   const directory = join(builtProject(), "dist/page");
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" }).filter((name) => /\.\w+$/.test(name));
   const sizes = files.map((name) => gzipSync(readFileSync(join(directory, name))).length);
   expect(files).toEqual(expect.arrayContaining(["app.js", "style.css", "index.html"]));
-  expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(72_000);
+  expect(sizes.reduce((sum, size) => sum + size, 0)).toBeLessThan(76_000);
 });
 
 for (const [name, [shown, says]] of Object.entries(STATES)) {
@@ -345,20 +347,20 @@ test("web UI: a node that turns bad gets its own row, and no other row moves", a
 test("web UI: lists the day's faults, zooms the time axis to a clicked fault, and can show the last hour", async () => {
   await withPage({ hosts: 5, faultOf: ofHost(3, NIGHT) }, async (page) => {
     const time = (ms: number): string => new Date(ms).toISOString().slice(11, 16);
-    const axis = (): Promise<string[]> => page.locator(".axis span").allInnerTexts();
+    const axis = (): Promise<string[]> => page.locator(".axis time").allInnerTexts();
     const redShare = (): Promise<number> =>
-      page.evaluate("document.querySelector('.days path.bad').getBBox().width / 288");
+      page.evaluate("document.querySelector('.days path.bad').getBBox().width / 1000");
     expect(await redShare()).toBeLessThan(0.02);
     await page.getByRole("tab", { name: "Faults 1" }).click();
     expect(await page.locator(".faults li").innerText()).toContain("41 ms (usually 0.5 ms)");
     await page.getByRole("link", { name: "node-3 was slow for 8 min", exact: true }).click();
     await page.getByRole("heading", { name: `Around ${time(NIGHT.sinceMs)}` }).waitFor();
-    expect((await axis())[0]).toBe(time(NIGHT.sinceMs - 300_000));
+    expect(await page.locator(".plot").first().getAttribute("aria-valuemin")).toBe(String(NIGHT.sinceMs - 300_000));
     expect(await redShare()).toBeCloseTo(8 / 18, 1);
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.getByText("1 h", { exact: true }).click();
     await page.getByRole("heading", { name: "Last hour" }).waitFor();
-    expect(await axis()).toEqual([...[60, 45, 30, 15].map((min) => time(NOW_MS - min * 60_000)), "now"]);
+    expect((await axis()).join(" ")).toMatch(/^(\d\d:(00|15|30|45) ){3,4}now$/);
     expect(await redShare()).toBe(0);
   });
 }, 120_000);
@@ -372,12 +374,12 @@ test("web UI: the map's measure and the charts' period survive a reload, and a l
     await page.route(/\/page\/day\?/, (route) => void held.push(route));
     await page.reload();
     await page.getByRole("heading", { name: "Last hour" }).waitFor();
-    expect(await page.locator(".map .unit, .days .unit").allInnerTexts()).toEqual(["lost packets", "UTC, loading …"]);
-    expect(await page.getByRole("img", { name: "Loading …" }).count()).toBe(3);
+    expect(await page.locator(".map .unit").innerText()).toBe("lost packets");
+    expect(await page.getByText("Loading …").count()).toBe(3);
     expect(await page.evaluate("scrollY")).toBe(0);
     await eventually(() => expect(held).toHaveLength(3));
     for (const route of held) await route.continue();
-    await page.getByText("UTC, 0 to 1.0 ms").waitFor();
+    await eventually(async () => expect(await page.getByText(/^Median 0\.\d+ ms to .*, no loss/).count()).toBe(3));
   });
 }, 120_000);
 
@@ -414,34 +416,128 @@ test("web UI: the charts fit a history of minutes, and show a day once they have
     };
     await measureFor(20);
     await page.getByRole("heading", { name: /^Last 2\d min/ }).waitFor();
-    expect(await page.locator(".charts path.usual").last().getAttribute("d")).toMatch(/^M0 .*M287 /);
+    expect(await page.locator(".latency .measured").last().getAttribute("d")).toMatch(/^M0\.00 /);
     await measureFor(13 * 60);
-    await page.getByRole("img", { name: /^Usually/ }).waitFor();
+    await page.getByText(/^Median .* in the 1\d h with data\.$/).waitFor();
     expect(await page.locator("#days").textContent()).toBe("Last 24 hours");
   });
 }, 120_000);
 
-test("web UI: the charts open on the fault, and show its loss over time", async () => {
-  const sinceMs = SINCE_MS + 120_000; // This time is in the middle of a step of the history.
+/** Gives the link from node-1 to node-3 steps of 30 s, which begin 20 minutes ago. It loses a fifth during the fault. */
+function probeLink(history: LinkHistory, { sinceMs, untilMs = Infinity }: LinkFault, peer = "node-3"): void {
+  for (let atMs = NOW_MS - 1_200_000; atMs < NOW_MS; atMs += 30_000) {
+    const probes = Array.from({ length: 30 }, (_, sequence): CountedProbe => {
+      const probe = { sequence, sentAtMs: atMs - (atMs % 30_000) + sequence * 1_000 };
+      const isLost = probe.sentAtMs >= sinceMs && probe.sentAtMs < untilMs && sequence % 5 === 0;
+      const reply = { rttUs: 18 + (sequence % 10), reflectorSequence: sequence, reordered: false };
+      return isLost ? { ...probe, outcome: "lost" } : { ...probe, ...reply, outcome: "received" };
+    });
+    history.recent.update([[peer, probes]], atMs + 30_000);
+  }
+}
+
+const LAST_STEP_MS = NOW_MS - (NOW_MS % 30_000);
+const timeOf = (ms: number): string => formatUtcTime(ms, NOW_MS);
+
+test.each(["desktop", "phone"] as const)(
+  "web UI: on a %s, a link's chart gives the measured values of a time, and obeys the chosen range",
+  async (device) => {
+    const loss = { ...LOSSY, sinceMs: LAST_STEP_MS - 780_000, untilMs: LAST_STEP_MS - 600_000 };
+    await withPage(
+      { hosts: 3, faultOf: (a, b) => (a * b === 3 ? loss : undefined) },
+      async (page, { url, history }) => {
+        history.forget("node-3");
+        probeLink(history, loss);
+        await page.goto(`${url}#link=node-1%2Cnode-3`);
+        await page.getByRole("heading", { name: /^Last 2\d min$/ }).waitFor();
+        expect(await page.locator(".scales").innerText()).toMatch(/^0\.03 ms\s0\sloss 0–20%\sfaults$/);
+        const values = "30 s: 0.022 ms (p95 0.027 ms)";
+        expect(await readoutAt(page, loss.sinceMs - 15_000, device)).toBe(
+          `${timeOf(loss.sinceMs - 30_000)}, ${values}, 0 % loss (0 of 30)`,
+        );
+        await page.locator(".plot").press("ArrowRight");
+        const fault = `bad ${timeOf(loss.sinceMs)} to ${timeOf(loss.untilMs)}`;
+        await page.getByText(`${timeOf(loss.sinceMs)}, ${values}, 20 % loss (6 of 30), ${fault}`).waitFor();
+        expect([await accessibilityViolations(page), await cutOffTexts(page)]).toEqual([[], []]);
+        await savePicture(page, `link-chart-${device}`);
+        await page.getByText("1 h", { exact: true }).click();
+        await page.locator(".details").getByRole("heading", { name: "Last hour" }).waitFor();
+        expect(await readoutAt(page, NOW_MS - 2_400_000, device)).toMatch(/^\S+: no data$/);
+        await savePicture(page, `link-chart-hour-${device}`);
+      },
+      device === "phone" ? { device: DEVICES.phone } : {},
+    );
+  },
+  120_000,
+);
+
+test("web UI: a link without history claims nothing, and names the nodes that have it", async () => {
+  await withPage({ hosts: 3 }, async (page, { url, history }) => {
+    history.forget("node-3");
+    await page.goto(`${url}#link=node-2,node-3&period=hour`);
+    await page.getByText(/^No data in this period\.$|^Median .* with data\.$/).waitFor();
+    expect(await readoutAt(page, NOW_MS - 1_800_000)).toMatch(/: no data$/);
+    await page.getByText("The sidecar on node-2 or node-3 has this link's whole history").waitFor();
+  });
+}, 120_000);
+
+test("web UI: all parts give both starts of a fault that has spread, and mark only the links that had it", async () => {
+  const [firstMs, laterMs] = [LAST_STEP_MS - 420_000, LAST_STEP_MS - 180_000];
+  const faultOf = (a: number, b: number) => ofHost(3, { ...LOSSY, sinceMs: a * b === 3 ? firstMs : laterMs })(a, b);
   await withPage(
-    { hosts: 3 },
-    async (page, { show, history }) => {
-      await page.getByRole("heading", { name: "Last 24 hours" }).waitFor();
-      for (let atMs = sinceMs; atMs < NOW_MS; atMs += 60_000)
-        history.add(atMs, [["node-1", "node-3", { p50Us: 400, toLossRatio: 0.04, fromLossRatio: 0 }]]);
-      show({ hosts: 3, faultOf: (a, b) => (a * b === 3 ? { ...LOSSY, sinceMs } : undefined) });
-      await page.getByRole("heading", { name: `Around ${new Date(sinceMs).toISOString().slice(11, 16)}` }).waitFor();
-      await eventually(async () => {
-        expect(await page.locator(".days .unit").innerText()).toBe("UTC, 0 to 12 % loss");
-        const path = await page.locator(".charts li:nth-child(2) path.bad").getAttribute("d");
-        const heights = new Set(path?.match(/(?<=v-)[\d.]+/g)?.map((height) => Math.round(Number(height))));
-        expect([...heights]).toEqual([8, 23]);
-        // The step in which the fault began shows no loss before that time.
-        const greyPath = await page.locator(".charts li:nth-child(2) path.usual").getAttribute("d");
-        expect(greyPath).toBe("");
-      });
+    { hosts: 5, faultOf },
+    async (page, { url, show, history }) => {
+      probeLink(history, { ...LOSSY, sinceMs: firstMs });
+      await page.goto(`${url}#faults`);
+      await page.reload();
+      const both = `It showed on node-1 ↔ node-3 at ${timeOf(firstMs)} UTC, and on more links at ${timeOf(laterMs)} UTC.`;
+      for (const part of ["h1", ".faults li"]) await page.locator(part, { hasText: both }).waitFor();
+      for (const [row, sinceMs] of [
+        [0, firstMs],
+        [4, laterMs],
+      ] as const) {
+        const [node, since] = [`node-${row + 1}`, `since ${timeOf(sinceMs)}`];
+        const link = [node, "node-3"].sort().join(" ↔ ");
+        await page.locator("[role=grid] tbody tr").nth(row).locator("td").nth(2).hover();
+        await page.locator("#cell", { hasText: `${node} ↔ node-3: 12 % loss ${since}` }).waitFor();
+        await page.getByRole("slider", { name: `History of ${link}, bad ${since}` }).waitFor();
+      }
+      await readoutAt(page, firstMs + 45_000);
+      await savePicture(page, "spread");
+      // Node-5 has joined after the fault.
+      const ended = ofHost(3, { ...LOSSY, sinceMs: firstMs, untilMs: NOW_MS - 60_000 });
+      show({ hosts: 5, faultOf: (a, b) => (a === 5 || b === 5 ? undefined : ended(a, b)) });
+      await eventually(async () => expect(await page.locator("[role=grid] td.was").count()).toBe(6));
     },
     { speed: 10 },
+  );
+}, 120_000);
+
+test("web UI: on a phone, a node's figures stay beside its long name, and each panel can be closed", async () => {
+  const stateOf = () => ({ hostDelay: { p50Us: 90, p95Us: 1_200 } });
+  await withPage(
+    {
+      hosts: 3,
+      nameOf: (host) => `${longName(host)}.eu-central-1.compute.internal`,
+      stateOf,
+      incidents: [lossOfNode3("0000aaaa", SINCE_MS)],
+    },
+    async (page, { url }) => {
+      const { x, width } = await sizeOf(page, ".wide tbody td:nth-child(3)");
+      expect(x + width).toBeLessThanOrEqual(DEVICES.phone.viewport.width);
+      await page.locator(".wide").scrollIntoViewIfNeeded();
+      await savePicture(page, "phone-long-names");
+      await page.locator(".wide a").first().tap();
+      expect(await page.locator(".details dl").innerText()).toMatch(
+        /Latency\s[\d.]+ ms\sJitter\s[\d.]+ ms\sLoss\s0 %\sHost delay\s0\.090 ms, .*\sHow long a packet/,
+      );
+      await savePicture(page, "phone-node");
+      await page.goto(`${url}#incident=0000aaaa`);
+      await page.getByRole("heading", { name: "Incident 0000aaaa" }).waitFor();
+      await page.getByRole("button", { name: "Close" }).tap();
+      await page.waitForURL(`${url}#faults`);
+    },
+    { device: DEVICES.phone },
   );
 }, 120_000);
 
@@ -500,7 +596,7 @@ test("web UI: the status line, the list, the panel and the charts give a fault i
       await page.locator(part, { hasText: "about 2 min 48 s" }).getByText(`${since} to ${until} UTC`).waitFor();
     const width = await page.evaluate<number>("document.querySelector('.days path.bad').getBBox().width");
     // The chart reaches from five minutes before the fault until now.
-    expect(Math.abs((width / 288) * 528 - 168)).toBeLessThan(6);
+    expect(Math.abs((width / 1_000) * 528 - 168)).toBeLessThan(6);
     await savePicture(page, "one-story");
   });
 }, 120_000);
@@ -693,10 +789,9 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
   await withPage(
     { hosts: 5 },
     async (page, { show, hold, states }) => {
-      // Up to six earlier histories are alive at any moment. Full ones have 870 objects each, which would hide a small leak.
-      const moment = { p50Us: 500, p95Us: 600, toLossRatio: 0, fromLossRatio: 0 };
-      const moments = [...Array<null>(286).fill(null), moment, moment];
-      await page.route(/\/page\/day\?/, (route) => route.fulfill({ json: { moments } }));
+      // Up to six earlier histories are alive at any moment. Full ones have hundreds of objects each, which would hide a small leak.
+      const steps = [{ sinceMs: NOW_MS - 30_000, untilMs: NOW_MS, latencyUs: 500, lossRatio: 0 }];
+      await page.route(/\/page\/day\?/, (route) => route.fulfill({ json: { steps } }));
       await page.reload();
       const session = await page.context().newCDPSession(page);
       const says = (text: string) =>
@@ -712,7 +807,7 @@ test("web UI: does not leak memory over hundreds of updates", async () => {
         show({ hosts: 5 });
         await says("All 10 links are good.");
         // The histories of the three slowest links must have loaded too.
-        await page.locator(".charts li:nth-child(4) svg[aria-label^=Usually]").waitFor();
+        await page.locator(".charts li:nth-child(4) .plot[aria-valuetext^=Median]").waitFor();
         return countHeapObjects(session);
       };
       // About every other count includes one earlier render of 880 objects. That comes and goes, whereas a leak stays.

@@ -22,6 +22,16 @@ export function press(target: Locator, device: Device): Promise<void> {
   return device === "phone" ? target.tap() : target.click();
 }
 
+/** Points at a time in the page's last chart, and returns the chart's readout. */
+export async function readoutAt(page: Page, atMs: number, device: Device = "desktop"): Promise<string> {
+  const plot = page.locator(".plot:not([aria-valuetext^=Loading])").last();
+  const [sinceMs, untilMs] = [await plot.getAttribute("aria-valuemin"), await plot.getAttribute("aria-valuemax")];
+  const { width = 0 } = (await plot.boundingBox()) ?? {};
+  const position = { x: (width * (atMs - Number(sinceMs))) / (Number(untilMs) - Number(sinceMs)), y: 5 };
+  await (device === "phone" ? plot.tap({ position }) : plot.hover({ position }));
+  return page.locator(".readout:not(.quiet)").last().innerText();
+}
+
 /** Saves a screenshot if HYPERCORE_PICTURES names a directory. */
 export async function savePicture(page: Page, name: string): Promise<void> {
   const directory = process.env["HYPERCORE_PICTURES"];

@@ -241,6 +241,9 @@ export async function servePage(first: ShownCluster, speed = 1) {
           if (!isStill) states += 1;
           return live.state();
         },
+        get self() {
+          return live.self;
+        },
         get refreshIntervalMs() {
           return live.refreshIntervalMs / speed;
         },

@@ -141,8 +141,8 @@ function durationMsIn(text: string): number {
 async function expectUnbrokenCharts(page: Page, picture: string): Promise<void> {
   await savePicture(page, picture);
   await eventually(async () =>
-    expect(await page.locator(".charts title").allTextContents()).toEqual(
-      Array(4).fill(expect.stringMatching(/bad (since \S+|\S+ to \S+) UTC$/)),
-    ),
+    expect(
+      await Promise.all((await page.locator(".plot").all()).map((plot) => plot.getAttribute("aria-label"))),
+    ).toEqual(Array(4).fill(expect.stringMatching(/^[^,]+, bad (since \S+|\S+ to \S+)$/))),
   );
 }

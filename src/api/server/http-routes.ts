@@ -123,9 +123,6 @@ export function streamLiveState(
  */
 function serveLinkHistory({ page }: RouteContext, { query }: HttpRequest): HttpResponse {
   if (page === undefined) return WEB_UI_NOT_FOUND;
-  return jsonResponse(200, {
-    moments: page.history
-      .daySeries(query.get("a") ?? "", query.get("b") ?? "", page.nowMs())
-      .map((moment) => moment ?? null),
-  });
+  const [a, b] = [query.get("a") ?? "", query.get("b") ?? ""];
+  return jsonResponse(200, { steps: page.history.measuredSteps(a, b, page.live.self, page.nowMs()) });
 }

@@ -10,7 +10,7 @@ const LINES = [
   "degradedAtMs detail device downServers downWorkloads due dueSinceMs ended endedAtMs ends error errorRatio evictions",
   "evidence failing failingPorts failure failureTolerance farNode fault faults finding findings first flapping forMs",
   "formerMbit forwardLossRatio freeKbit from group hasNoSidecar hasNotReturned hasReturned hasUndatedKey heightNs hint",
-  "historySinceMs hops host hostDelay hostPorts hosts id incidents ineligibleClients internetPriceMicroUsdPerGb",
+  "hops host hostDelay hostPorts hosts id incidents ineligibleClients internetPriceMicroUsdPerGb",
   "interruptions isAboutLink isAtLeast isBad isClearing isConfirmed isController isCurrent isCutOff isCutShort isDown",
   "isDrained isEarly isEstimated isExact isHalfDuplex isMaintenance isMeasured isRaftWatched isRefused isRejected",
   "isSending isSilent isStalled isStarting isSteady isStored isTooBusy isUnanswered isUsed isViewer isolated jitterUs",

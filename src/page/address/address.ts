@@ -50,7 +50,9 @@ export function parseAddress(fragment: string): View {
     .split("&")
     .map((part) => {
       const [key = "", values = ""] = part.split("=");
-      return { key, values: values.split(",").map(decode) };
+      // Chat programs and browsers can encode the commas between the values.
+      const isEncodedList = (key === "link" || key === "fault") && !values.includes(",");
+      return { key, values: values.split(isEncodedList ? /%2C/i : ",").map(decode) };
     });
   const item = parts.map(({ key, values }) => itemOf(key, values)).find(Boolean);
   const tab = TABS.find((name) => parts.some(({ key }) => key === name)) ?? defaultTabOf(item);

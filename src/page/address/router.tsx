@@ -51,7 +51,7 @@ export function openItem(item: Item): void {
 }
 
 /** Closes the item's panel and returns the focus to the element that opened it. */
-export function closeItem(): void {
+function closeItem(): void {
   changeView({ item: undefined });
   focusOpener();
 }
@@ -59,6 +59,14 @@ export function closeItem(): void {
 /** The focus is set later, because the element that opened the panel can be hidden until the next render. */
 function focusOpener(): void {
   setTimeout(() => itemOpener instanceof HTMLElement && itemOpener.focus());
+}
+
+export function CloseButton() {
+  return (
+    <button class="close" onClick={closeItem} aria-label="Close">
+      ×
+    </button>
+  );
 }
 
 export function ItemLink({ item, children }: { item: Item; children: ComponentChildren }) {
@@ -80,7 +88,7 @@ export function useScrollToAddress(): void {
   useLayoutEffect(() => {
     // The map and the charts are at the top.
     if (addressOf({ ...view.peek(), measure: undefined, period: undefined }) === "") return;
-    const heading = view.peek().item && document.querySelector<HTMLElement>(".details h2, .days:not([hidden]) h2");
+    const heading = view.peek().item && document.querySelector<HTMLElement>(".details h2, .days h2");
     heading?.focus({ preventScroll: true });
     const target = heading?.closest("section") ?? document.querySelector(".tabs");
     const top = target?.getBoundingClientRect().top ?? 0;

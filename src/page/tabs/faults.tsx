@@ -7,6 +7,7 @@ import { adviceText, causeWordsOf, linkIssueText, locationText } from "../../bea
 import { conditionWords, listedKindOf, returnsText } from "../../beacon/incidents/wording.js";
 import { formatUtcTime } from "../../base/text/time-text.js";
 import { type ListedFault, presentIfWorse } from "../../cli/faults/fault-list.js";
+import { spreadText } from "../../cli/faults/fault-starts.js";
 import { consulAdvice } from "../../cli/faults/outages.js";
 import { correctView, ItemLink } from "../address/router.js";
 import {
@@ -19,7 +20,7 @@ import {
   selection,
   type ServedListing,
 } from "../incidents.js";
-import { Outdated } from "../outdated.js";
+import { clusterStatus, Outdated } from "../outdated.js";
 import { fetchJson, useResource } from "../requests.js";
 import { usePages } from "./lists.js";
 import { ActionList } from "./nomad.js";
@@ -65,7 +66,7 @@ function FaultRow({ fault }: { fault: ListedFault }) {
   const command = silenceCommand(fault);
   return (
     <li
-      class={silence !== null ? "silenced" : untilMs === null ? `lasts-${level}` : ""}
+      class={silence !== null ? "silenced" : untilMs === null && !isEndUnknown(fault) ? `lasts-${level}` : ""}
       aria-current={fault === selectedFault.value}
     >
       <span class="when">{periodText(fault, atMs)}</span>
@@ -75,7 +76,7 @@ function FaultRow({ fault }: { fault: ListedFault }) {
           <ItemLink item={itemOf(fault)}>{text.replace(/\.$/, "")}</ItemLink>.
         </span>
         <span class="quiet">
-          {[worstText(fault), returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}
+          {[worstText(fault), partsText(fault), returnsText(fault, atMs), silence?.text].filter(Boolean).join(" · ")}
         </span>
         {command !== undefined && <Command text={command} />}
       </div>
@@ -101,6 +102,7 @@ export function SelectedFaultFacts() {
         ["Fault", <strong>{fault.text}</strong>],
         ["Size", worstText(fault) || undefined],
         ["Time", periodText(fault, atMs)],
+        ["Start", partsText(fault)],
         ["Level", fault.level],
         ["Advice", advice && <Sentence text={advice} />],
         ["Returns", returnsText(fault, atMs)],
@@ -145,6 +147,17 @@ function presentFaultOf(listed: ListedFault): PresentFault | undefined {
   return listed.untilMs === null ? cluster.value?.verdict.faults.find((one) => isSameFault(one, listed)) : undefined;
 }
 
+function partsText(listed: ListedFault): string | undefined {
+  const [present, state] = [presentFaultOf(listed), cluster.value];
+  return present && state && spreadText(present.finding, state.verdict, state.atMs);
+}
+
+/** Without Consul, the stored incidents are those of the last read, and can have ended since. */
+export function isEndUnknown(listed: ListedFault): boolean {
+  const isOld = clusterStatus.value.problem !== undefined || incidentsStatus.value.problem !== undefined;
+  return isOld && listed.id !== null && listed.untilMs === null && presentFaultOf(listed) === undefined;
+}
+
 function isSameFault(fault: Fault, { kind, scope, nodes }: ListedFault): boolean {
   return listedKindOf(fault) === kind && fault.finding.scope === scope && fault.finding.nodes.join() === nodes.join();
 }
@@ -167,9 +180,11 @@ function worstText({ worst, id, untilMs }: ListedFault): string {
 }
 
 /** The end has its date only if that differs from the date of the beginning. */
-function periodText({ sinceMs, untilMs, approximate }: ListedFault, atMs: number): string {
+function periodText(fault: ListedFault, atMs: number): string {
+  const { sinceMs, untilMs, approximate } = fault;
   const about = approximate ? "about " : "";
   const since = sinceMs === null ? "unknown" : formatUtcTime(sinceMs, atMs);
+  if (isEndUnknown(fault)) return `${about}${since} UTC, end unknown`;
   if (untilMs === null) return sinceMs === null ? "unknown to now" : `${about}${since} UTC to now`;
   const [day, endDay] = [sinceMs ?? untilMs, untilMs].map((ms) => new Date(ms).toISOString().slice(0, 10));
   const hasOtherDate = day !== endDay && since.startsWith(day ?? "");

@@ -172,6 +172,11 @@ export class ClusterView {
     return federated.length === 0 ? local : [...local, ...federated];
   }
 
+  /** The time since the nodes' states were last read. It is infinite before the first read. */
+  get readAgeMs(): number {
+    return this.deps.clock.monoMs() - this.#snapshot.atMs;
+  }
+
   /** Drops the snapshot. Call it when the cluster watch stops. */
   forget(): void {
     this.#snapshot = NO_SNAPSHOT;

@@ -105,6 +105,13 @@ export function createView(
     keep: settings.isController ? () => {} : (all) => writeHistory(settings.stateDir, all),
     onKept: consulHealth.health("link history on disk").onResult,
   };
+  const recordRecentSteps = (): void => {
+    const { peers, prober } = probe.pairs;
+    history.recent.update(
+      peers.all().map(({ key, name }) => [name, prober.reach.probes(key)]),
+      clock.nowMs(),
+    );
+  };
   const diagnosis = new OwnDiagnosis({ clock, self, peerRecords: watch.peerRecords, silences });
   metrics.setFaultSources(new HealthMetrics({ clock, probe, view, diagnosis, peerRecords: watch.peerRecords }));
   return {
@@ -118,7 +125,7 @@ export function createView(
       clock,
       self: () => self.node?.node ?? "",
       isViewer: settings.isViewer,
-      historySinceMs: history.all().links.size === 0 ? clock.nowMs() : undefined,
+      readAgeMs: () => view.readAgeMs,
       evidence: () => watch.evidence.all(),
       signal,
     }),
@@ -128,6 +135,7 @@ export function createView(
         onResult: consulHealth.health("consul records for the diagnosis").onResult,
       }),
       "link history": (until) => recordHistory(historyDeps, until),
+      "recent steps": onTick(clock, settings.measureIntervalMs, recordRecentSteps),
     },
   };
 }

@@ -3,9 +3,11 @@
  * request, and cached for all open pages.
  */
 import { ClusterCache } from "../../beacon/quality/cluster-cache.js";
-import { type LinkView, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
+import { type LinkNode, type LinkView, linkStateIgnoringRttDispute } from "../../beacon/quality/links.js";
 import { linksIncludingDownNodes } from "../../beacon/diagnosis/summary/unanswered.js";
-import { type ClusterHealth, clusterHealthOf } from "../../beacon/diagnosis/verdict.js";
+import { faultsByPeer } from "../../beacon/diagnosis/history/signed-faults.js";
+import { FAULT_CLASSIFICATION, type FindingKind } from "../../beacon/diagnosis/kinds.js";
+import { type ClusterHealth, clusterHealthOf, outageHidesNodeStates } from "../../beacon/diagnosis/verdict.js";
 import {
   beaconWithMeasuredBandwidth,
   isCurrent,
@@ -17,11 +19,11 @@ import {
 } from "../../beacon/trust/node-view.js";
 import type { Evidence } from "../../beacon/trust/evidence.js";
 import { internetPriceByTariff, knownPrice } from "../../beacon/records/prices.js";
-import { bandwidthKbit, freeBandwidthKbit } from "../../beacon/records/record.js";
+import { bandwidthKbit, freeBandwidthKbit, type LinkFault } from "../../beacon/records/record.js";
 import { workloadName } from "../../beacon/records/workload-name.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import type { Clock } from "../../runtime/clock.js";
-import { stepStatsOf, type LinkHistory } from "../probe/links/link-history.js";
+import type { LinkHistory } from "../probe/links/link-history.js";
 
 /**
  * The web page gets these values for one node. Unknown values are absent, and units are those of the signed records.
@@ -34,6 +36,8 @@ export interface PageLink extends Omit<LinkView, "a" | "b" | "fromA" | "fromB" |
   b: number;
   /** Each of the link's two nodes reported these figures for the last five minutes. */
   ends: { sent: number; received: number; p50Us?: number; ageMs?: number }[];
+  /** The times of the ended faults that either end has signed for this link. Absent if there is none. */
+  faults?: { kind: FindingKind; sinceMs: number; untilMs: number }[];
 }
 
 export interface PageState {
@@ -42,11 +46,10 @@ export interface PageState {
   self: string;
   /** True if `hypercore ui` serves the page. */
   isViewer: boolean;
-  /** The history of links begins at this Unix time. Absent if it goes back to an earlier process. */
-  historySinceMs?: number | undefined;
   /** Set if the server has removed the jobs from this state. The sentence says how to see them. */
   jobsHidden?: string;
   verdict: ClusterHealth;
+  /** The `forMs` of an outage of Consul is the age of the other nodes' values, which can exceed its duration. */
   silent: DependencyOutage[];
   nodes: PageNode[];
   links: PageLink[];
@@ -60,7 +63,8 @@ export interface PageStateCacheDeps {
   clock: Pick<Clock, "nowMs" | "monoMs">;
   self: () => string;
   isViewer?: boolean;
-  historySinceMs?: number | undefined;
+  /** Returns the time since the other nodes' states were last read. It is infinite before the first read. */
+  readAgeMs?: () => number;
   evidence: () => readonly Evidence[];
   /**
    * The signal aborts when the sidecar stops. From then on the cached state is served, because Consul's client is
@@ -71,6 +75,8 @@ export interface PageStateCacheDeps {
 
 const MIN_CACHE_TTL_MS = 2_000;
 const CACHE_TTL_PER_NODE_MS = 15;
+/** While a page is open, the states are read within this time plus its refresh interval. */
+const READ_DELAY_MS = 10_000;
 
 export class PageStateCache {
   #latest: { atMs: number; state: Promise<PageState> } | undefined;
@@ -81,6 +87,11 @@ export class PageStateCache {
   /** Returns how long a state is cached. The time grows with the cluster, as does the cost of building one. */
   get refreshIntervalMs(): number {
     return Math.max(MIN_CACHE_TTL_MS, this.#nodeCount * CACHE_TTL_PER_NODE_MS);
+  }
+
+  /** The name of the node that serves the page. */
+  get self(): string {
+    return this.deps.self();
   }
 
   state(): Promise<PageState> {
@@ -95,23 +106,22 @@ export class PageStateCache {
 
   async #build(): Promise<PageState> {
     const { nodes, clock, self, evidence, history, cache = new ClusterCache() } = this.deps;
-    const views = await nodes();
-    this.#nodeCount = views.length;
+    const listed = await nodes();
+    this.#nodeCount = listed.length;
     const nowMs = clock.nowMs();
+    const { views, silent } = this.#withoutOldReports(listed, nowMs);
     const indexes = new Map(views.map(({ name }, index) => [name, index]));
-    const [silent, contradictions, measured] = [this.deps.outages(), evidence(), cache.links(views, nowMs)];
+    const [contradictions, measured] = [evidence(), cache.links(views, nowMs)];
     // Unless a feature reads the whole cluster, the history of other nodes' links is recorded only while a page is
     // open.
-    history.add(
-      nowMs,
-      measured.map((link) => [link.a.name, link.b.name, stepStatsOf(link)]),
-    );
+    history.addReports(measured, self(), nowMs);
     const verdict = clusterHealthOf({ nodes: views, silent, nowMs, links: measured });
+    const signedFaults = new Map(views.map(({ name, state }) => [name, state && faultsByPeer(state.record)]));
+    const faultsOf = ({ name }: LinkNode, peer: LinkNode) => signedFaults.get(name)?.get(peer.name) ?? [];
     return {
       atMs: nowMs,
       self: self(),
       isViewer: this.deps.isViewer === true,
-      historySinceMs: this.deps.historySinceMs,
       verdict,
       silent,
       nodes: views.map((view) =>
@@ -120,18 +130,48 @@ export class PageStateCache {
           contradictions.filter(({ node }) => node === view.name),
         ),
       ),
-      links: linksIncludingDownNodes(views, verdict, nowMs, measured).map((link) => toPageLink(link, indexes)),
+      links: linksIncludingDownNodes(views, verdict, nowMs, measured).map((link) =>
+        toPageLink(link, indexes, [...faultsOf(link.a, link.b), ...faultsOf(link.b, link.a)]),
+      ),
+    };
+  }
+
+  /**
+   * The states are read only on demand. If a page is opened during an outage of Consul, they can thus be much older than
+   * the outage, and report a fault that has long ended. Their reports on links are then left out.
+   */
+  #withoutOldReports(views: NodeView[], nowMs: number): { views: NodeView[]; silent: DependencyOutage[] } {
+    const silent = this.deps.outages();
+    const outage = silent.find((one) => outageHidesNodeStates(one, silent));
+    const readAgeMs = this.deps.readAgeMs?.() ?? 0;
+    if (outage === undefined || readAgeMs - outage.forMs < this.refreshIntervalMs + READ_DELAY_MS)
+      return { views, silent };
+    const others = views.filter(({ name }) => name !== this.deps.self());
+    const signedAgesMs = others.flatMap(({ state }) => (state === undefined ? [] : nowMs - state.record.issuedAtMs));
+    const ageMs = Math.round(readAgeMs === Infinity ? Math.max(0, ...signedAgesMs) : readAgeMs);
+    return {
+      views: views.map((view) => (view.name === this.deps.self() ? view : withoutLinkReports(view))),
+      silent: silent.map((one) => (one.source === "this-host" ? one : { ...one, forMs: Math.max(one.forMs, ageMs) })),
     };
   }
 }
 
-function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>): PageLink {
+function withoutLinkReports(view: NodeView): NodeView {
+  if (view.state === undefined) return view;
+  return { ...view, state: { ...view.state, record: { ...view.state.record, links: [], otherFaults: [] } } };
+}
+
+function toPageLink(link: LinkView, indexes: ReadonlyMap<string, number>, signed: readonly LinkFault[]): PageLink {
+  const faults = signed.flatMap(({ what, sinceMs, untilMs }) =>
+    untilMs === undefined ? [] : { kind: FAULT_CLASSIFICATION[what].kind, sinceMs, untilMs },
+  );
   return omitUndefined({
     ends: [link.fromA, link.fromB].map((end) => {
       const { sent = 0, received = 0, rtt } = end?.report ?? {};
       return omitUndefined({ sent, received, ageMs: end?.ageMs, p50Us: rtt?.p50Us });
     }),
     ...link,
+    faults: faults.length === 0 ? undefined : faults,
     reason: undefined,
     ...linkStateIgnoringRttDispute(link),
     fiveMinutes: undefined,

@@ -12,6 +12,7 @@ import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
+import { type MeasuredStep, RecentSteps } from "./recent-steps.js";
 
 export const HISTORY_STEP_MS = 300_000;
 export const STEPS_PER_DAY = 288;
@@ -47,6 +48,7 @@ export interface SavedHistory {
 }
 
 export class LinkHistory {
+  readonly recent = new RecentSteps();
   /** The map is ordered by each link's last write, and the file keeps that order. */
   readonly #links: Map<string, Uint8Array>;
   /**
@@ -69,27 +71,77 @@ export class LinkHistory {
    */
   add(atMs: number, moments: Iterable<readonly [a: string, b: string, LinkStepStats]>): void {
     const place = this.#beginStep(stepNumberOf(atMs));
-    for (const [a, b, moment] of moments) {
-      const isBack = a > b;
-      const isExact = moment.isExact === true;
-      const key = linkKey(a, b, isExact);
-      const values = this.#links.get(key) ?? new Uint8Array(STEPS_PER_DAY * BYTES_PER_STEP);
-      const [to, from] = isBack
-        ? [moment.fromLossRatio, moment.toLossRatio]
-        : [moment.toLossRatio, moment.fromLossRatio];
-      values.set(
-        [encodeTime(moment.p50Us, isExact), encodeTime(moment.p95Us, isExact), encodeLoss(to), encodeLoss(from)],
-        place * BYTES_PER_STEP,
-      );
-      this.#links.get(linkKey(a, b, !isExact))?.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
-      this.#links.delete(key);
-      this.#links.set(key, values);
+    for (const [a, b, moment] of moments) this.#put(place, a, b, moment);
+    this.#dropOldestLinks();
+  }
+
+  /**
+   * Stores other nodes' reports. A report can be minutes old, so it goes into the step that has most of its time. It only
+   * fills a gap in a step that is over. The links that `self` probes are left alone, because they are its baselines.
+   */
+  addReports(links: readonly LinkView[], self: string, nowMs: number): void {
+    const present = stepNumberOf(nowMs);
+    for (const { a, b, fromA, fromB } of links) {
+      const ends = [
+        { node: a.name, report: fromA?.report },
+        { node: b.name, report: fromB?.report },
+      ]
+        .flatMap(({ node, report }) => (report !== undefined && report.sent > 0 ? { node, report } : []))
+        .sort((x, y) => y.report.endMs - x.report.endMs);
+      if (ends[0] === undefined || ends.some(({ node }) => node === self)) continue;
+      const { node, report } = ends[0];
+      const step = stepNumberOf((report.startMs + report.endMs) / 2);
+      const overlapMs =
+        Math.min(report.endMs, (step + 1) * HISTORY_STEP_MS) - Math.max(report.startMs, step * HISTORY_STEP_MS);
+      if (overlapMs < HISTORY_STEP_MS / 2) continue;
+      if (step === present) this.#beginStep(step);
+      else if (this.#timeStepByRingIndex[step % STEPS_PER_DAY] !== step || this.#statsAt(a.name, b.name, step))
+        continue;
+      this.#put(step % STEPS_PER_DAY, node, report.peer, stepStatsOfReport(report));
     }
-    // Peers rotate, so the links that ended first must make room for the present ones.
+    this.#dropOldestLinks();
+  }
+
+  #put(place: number, a: string, b: string, moment: LinkStepStats): void {
+    const isExact = moment.isExact === true;
+    const key = linkKey(a, b, isExact);
+    const values = this.#links.get(key) ?? new Uint8Array(STEPS_PER_DAY * BYTES_PER_STEP);
+    const [to, from] = a > b ? [moment.fromLossRatio, moment.toLossRatio] : [moment.toLossRatio, moment.fromLossRatio];
+    values.set(
+      [encodeTime(moment.p50Us, isExact), encodeTime(moment.p95Us, isExact), encodeLoss(to), encodeLoss(from)],
+      place * BYTES_PER_STEP,
+    );
+    this.#links.get(linkKey(a, b, !isExact))?.fill(0, place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
+    this.#links.delete(key);
+    this.#links.set(key, values);
+  }
+
+  /** Peers rotate, so the links that ended first must make room for the present ones. */
+  #dropOldestLinks(): void {
     for (const key of this.#links.keys()) {
       if (this.#links.size <= MAX_LINKS) break;
       this.#links.delete(key);
     }
+  }
+
+  /** Returns the link's last day for a chart, oldest first. The recent steps of `self` replace those of the day. */
+  measuredSteps(a: string, b: string, self: string, atMs: number): MeasuredStep[] {
+    const recent = a === self || b === self ? this.recent.of(a === self ? b : a) : [];
+    const replaced = new Set(recent.map(({ sinceMs }) => stepNumberOf(sinceMs)));
+    const day = this.daySeries(a, b, atMs).flatMap((stats, i): MeasuredStep | [] => {
+      const step = stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i;
+      if (stats === undefined || replaced.has(step)) return [];
+      return omitUndefined({
+        sinceMs: step * HISTORY_STEP_MS,
+        untilMs: Math.min(atMs, (step + 1) * HISTORY_STEP_MS),
+        latencyUs: stats.p50Us && Math.round(stats.p50Us),
+        highLatencyUs: stats.p95Us && Math.round(stats.p95Us),
+        lossRatio: Number((1 - (1 - stats.toLossRatio) * (1 - stats.fromLossRatio)).toPrecision(2)),
+        // A link that this node does not probe has its values from reports.
+        isApproximate: recent.length === 0 || undefined,
+      });
+    });
+    return [...day, ...recent].sort((x, y) => x.sinceMs - y.sinceMs);
   }
 
   /**
@@ -97,15 +149,21 @@ export class LinkHistory {
    * measurement is undefined.
    */
   daySeries(a: string, b: string, atMs: number): (LinkStepStats | undefined)[] {
-    const [exact, inexact] = [true, false].map((isExact) => this.#links.get(linkKey(a, b, isExact)));
-    return Array.from({ length: STEPS_PER_DAY }, (_, i) => {
-      const step = stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i;
-      const place = step % STEPS_PER_DAY;
-      if (this.#timeStepByRingIndex[place] !== step) return undefined;
-      const bytesOf = (values: Uint8Array = new Uint8Array()) =>
-        values.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
-      return decodeStepStats(bytesOf(exact), a > b, true) ?? decodeStepStats(bytesOf(inexact), a > b, false);
-    });
+    return Array.from({ length: STEPS_PER_DAY }, (_, i) =>
+      this.#statsAt(a, b, stepNumberOf(atMs) - STEPS_PER_DAY + 1 + i),
+    );
+  }
+
+  #statsAt(a: string, b: string, step: number): LinkStepStats | undefined {
+    const place = step % STEPS_PER_DAY;
+    if (this.#timeStepByRingIndex[place] !== step) return undefined;
+    const statsOf = (isExact: boolean) => {
+      const bytes = this.#links
+        .get(linkKey(a, b, isExact))
+        ?.subarray(place * BYTES_PER_STEP, (place + 1) * BYTES_PER_STEP);
+      return bytes && decodeStepStats(bytes, a > b, isExact);
+    };
+    return statsOf(true) ?? statsOf(false);
   }
 
   /**
@@ -147,6 +205,7 @@ export class LinkHistory {
 
   /** Forgets all links of the node. */
   forget(node: string): void {
+    this.recent.forget(node);
     for (const key of this.#links.keys()) if (key.split(" ").includes(node)) this.#links.delete(key);
   }
 
@@ -197,26 +256,15 @@ export function recordHistory(
     const nowMs = clock.nowMs();
     const all = (await nodes?.().catch(() => undefined)) ?? [];
     const { node, reports } = own();
-    history.add(nowMs, [
-      ...measuredLinks(all, nowMs).map((link) => [link.a.name, link.b.name, stepStatsOf(link)] as const),
-      ...reports
-        .filter(({ sent }) => sent > 0)
-        .map((report) => [node, report.peer, stepStatsOfReport(report)] as const),
-    ]);
+    const probed = reports.filter(({ sent }) => sent > 0);
+    history.add(
+      nowMs,
+      probed.map((report) => [node, report.peer, stepStatsOfReport(report)]),
+    );
+    history.addReports(measuredLinks(all, nowMs), node, nowMs);
     keep(history.all());
   };
   return every(clock, 2_000, recordStep, { onResult: onKept })(signal);
-}
-
-export function stepStatsOf({ fiveMinutes = {} }: LinkView): LinkStepStats {
-  const { rtt, isExact, lossRatio = 0, aToBLossRatio, bToALossRatio } = fiveMinutes;
-  return omitUndefined({
-    p50Us: rtt?.p50Us,
-    p95Us: rtt?.p95Us,
-    isExact,
-    toLossRatio: aToBLossRatio ?? evenShareOf(lossRatio),
-    fromLossRatio: bToALossRatio ?? evenShareOf(lossRatio),
-  });
 }
 
 function stepStatsOfReport({ rtt, isExact, sent, received, direction }: SignedLinkReport): LinkStepStats {

@@ -156,13 +156,19 @@ describe("HttpApi: web UI", () => {
 
   test("/page/day returns a link's last 24 hours from its history, in five-minute steps", async () => {
     clock.ms += 600_000;
-    const { moments } = (await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()) as {
-      moments: ({ fromLossRatio: number } | null)[];
-    };
-    expect(moments).toHaveLength(288);
-    expect(moments.flatMap((moment, i) => (moment === null ? [] : [[i, moment.fromLossRatio]]))).toEqual([
-      [285, expect.closeTo(0.2, 1) as number],
-    ]);
+    const sinceMs = NOW_MS - (NOW_MS % 300_000);
+    expect(await (await fetch(`${url}/page/day?a=node-3&b=node-1`)).json()).toEqual({
+      steps: [
+        {
+          sinceMs,
+          untilMs: sinceMs + 300_000,
+          latencyUs: 393,
+          highLatencyUs: 496,
+          lossRatio: 0.2,
+          isApproximate: true,
+        },
+      ],
+    });
   });
 
   test("/page/why explains why a workload is on its node and what would move it", async () => {

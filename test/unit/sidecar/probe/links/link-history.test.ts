@@ -1,6 +1,7 @@
 /** Tests the day of link history, in memory and on disk. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { measuredLinks } from "../../../../../src/beacon/quality/links.js";
 import { readHistory, writeHistory } from "../../../../../src/sidecar/probe/links/history-file.js";
 import {
   recordHistory,
@@ -8,7 +9,6 @@ import {
   type LinkStepStats,
   HISTORY_STEP_MS,
   STEPS_PER_DAY,
-  stepStatsOf,
 } from "../../../../../src/sidecar/probe/links/link-history.js";
 import { linkReportAbout, linkedView } from "../../../../harness/links.js";
 import { NOW_MS } from "../../../../harness/records.js";
@@ -139,7 +139,9 @@ describe("recordHistory", () => {
     const stop = new AbortController();
     const errors: unknown[] = [];
     const nodes = async () => [
-      linkedView(1, [linkReportAbout(2, { endMs: time.nowMs() })], { issuedAtMs: time.nowMs() }),
+      linkedView(1, [linkReportAbout(2, { startMs: time.nowMs() - HISTORY_STEP_MS, endMs: time.nowMs() })], {
+        issuedAtMs: time.nowMs(),
+      }),
       linkedView(2, [], { issuedAtMs: time.nowMs() }),
     ];
     const running = recordHistory(
@@ -200,15 +202,48 @@ describe("readHistory", () => {
   });
 });
 
-describe("stepStatsOf", () => {
-  test("splits a round-trip loss of unknown direction evenly", () => {
-    const [a, b] = [
-      { name: "a", publicKey: "" },
-      { name: "b", publicKey: "" },
-    ];
-    expect(stepStatsOf({ a, b, state: "agreed", fiveMinutes: { lossRatio: 0.75 } })).toEqual({
-      toLossRatio: 0.5,
-      fromLossRatio: 0.5,
-    });
+describe("LinkHistory with the reports of other nodes", () => {
+  /** Returns the chart's steps, after the report of node-1 was read at `readS`. It has lost 75 % of its probes. */
+  function stepsOf({ startS = -300, endS = 0, readS = 0, self = "node-9" }, history = new LinkHistory()) {
+    const [startMs, endMs, nowMs] = [startS, endS, readS].map((s) => AT_MS + s * 1_000) as [number, number, number];
+    const report = linkReportAbout(2, { startMs, endMs, sent: 200, received: 50 });
+    const views = [linkedView(1, [report], { issuedAtMs: endMs }), linkedView(2, [], { issuedAtMs: endMs })];
+    history.addReports(measuredLinks(views, nowMs), self, nowMs);
+    return history.measuredSteps("node-1", "node-2", self, nowMs);
+  }
+
+  test("puts a report into the step that has most of its time, and marks that time as approximate", () => {
+    expect(stepsOf({ startS: -100, endS: 200, readS: 250 })).toMatchObject([
+      { sinceMs: AT_MS, untilMs: AT_MS + 250_000, lossRatio: near(0.75), isApproximate: true },
+    ]);
+    const history = new LinkHistory();
+    history.add(AT_MS - 1_000, []);
+    expect(stepsOf({ startS: -280, endS: 20, readS: 200 }, history)).toMatchObject([{ untilMs: AT_MS }]);
+  });
+
+  test.each([
+    ["from before the history began", { startS: -280, endS: 20, readS: 30 }],
+    ["of a link that is only a minute old", { startS: 200, endS: 260, readS: 270 }],
+    ["on a link that this node probes itself", { startS: -100, endS: 200, readS: 250, self: "node-1" }],
+  ])("leaves out a report %s", (_, report) => {
+    expect(stepsOf(report)).toEqual([]);
+  });
+});
+
+describe("LinkHistory.measuredSteps", () => {
+  test("has the recent steps in place of the day's steps that they touch", () => {
+    const history = new LinkHistory();
+    for (const step of [-1, 0]) history.add(AT_MS + step * HISTORY_STEP_MS, [["a", "b", good]]);
+    history.recent.update([["b", [{ outcome: "lost", sequence: 0, sentAtMs: AT_MS + 100_000 }]]], AT_MS + 110_000);
+    expect(history.measuredSteps("b", "a", "a", AT_MS + 110_000)).toEqual([
+      {
+        sinceMs: AT_MS - HISTORY_STEP_MS,
+        untilMs: AT_MS,
+        latencyUs: near(400),
+        highLatencyUs: near(900),
+        lossRatio: 0,
+      },
+      { sinceMs: AT_MS + 100_000, untilMs: AT_MS + 101_000, lossRatio: 1, sent: 1 },
+    ]);
   });
 });
