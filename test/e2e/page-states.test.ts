@@ -20,6 +20,7 @@ import { missing, testUnless } from "../harness/needs.js";
 import { NOW_MS, placedWorkloads, workload } from "../harness/records.js";
 import { servePage, type ShownCluster } from "../harness/shown-cluster.js";
 import { allocationId, databaseOn, firstMove, type ShownPlacement } from "../harness/shown-placement.js";
+import { pairOf, stepOf } from "../harness/zone-history.js";
 
 const test = testUnless(missing("chromium"));
 
@@ -184,6 +185,43 @@ for (const [name, [shown, says]] of Object.entries(STATES)) {
     });
   }, 120_000);
 }
+
+test("web UI: charts 30 days of the zones, begins with the pair that stands out, and fits on one screen", async () => {
+  const [DAY_MS, STEP_MS] = [86_400_000, 300_000];
+  const lastMs = Math.floor(NOW_MS / STEP_MS) * STEP_MS - STEP_MS;
+  const lossy = { latencyUs: { median: 500, worst: 5_000 }, lossRatio: { median: 0.04, worst: 0.12 } };
+  const near = { latencyUs: { median: 20, worst: 24 } };
+  const stepAt = (ms: number, figures = {}) =>
+    stepOf(ms, [
+      pairOf("eu-1a", "eu-1a", { ...near, ...figures }),
+      pairOf("eu-1a", "eu-1b"),
+      pairOf("eu-1b", "eu-1b", near),
+    ]);
+  const lastDay = Array.from({ length: 288 }, (_, i) => stepAt(lastMs - i * STEP_MS));
+  await withPage({ hosts: 5, zoneSteps: [stepAt(lastMs - 20 * DAY_MS, lossy), ...lastDay] }, async (page) => {
+    const [choice, readout] = [page.getByLabel("Zones", { exact: true }), page.locator(".zone-history .readout")];
+    expect(await choice.inputValue()).toBe("eu-1a ↔ eu-1b");
+    expect(await readout.innerText()).toBe("Median 0.50 ms, no loss.");
+    expect(await accessibilityViolations(page)).toEqual([]);
+    expect((await sizeOf(page, ".tabs")).y + 40).toBeLessThanOrEqual(800);
+    await savePicture(page, "zones-day");
+
+    await page.getByText("30 d", { exact: true }).click();
+    await eventually(async () => expect(await choice.inputValue()).toBe("within eu-1a"));
+    const plot = page.locator(".zone-history .plot");
+    await plot.press("Home");
+    expect(await readout.innerText()).toMatch(/: no data$/);
+    await plot.press("ArrowRight");
+    expect(await readout.innerText()).toMatch(
+      /^\d{4}-.*, 5 min: 0\.50 ms \(worst 5\.00 ms\), 4 % loss \(worst 12 %\)$/,
+    );
+    await savePicture(page, "zones-month");
+
+    await choice.selectOption("within eu-1b");
+    await eventually(async () => expect(await readout.innerText()).toContain("0.020 ms"));
+    expect(new URL(page.url()).hash).toBe("#period=month&zone=eu-1b&peer=eu-1b");
+  });
+}, 120_000);
 
 test("web UI: lists a workload that is down with its reason, and the sidecars only on request", async () => {
   await withPage(WITH_DOWN_WORKLOAD, async (page) => {
@@ -578,7 +616,7 @@ test("web UI: each incident has an address, and a fault that lasts has its silen
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.goto(`${url}#incident=0000dddd`);
     await page.getByText("No incident has the ID 0000dddd.").waitFor();
-    await page.getByText("all", { exact: true }).click();
+    await page.getByText("day", { exact: true }).click();
     await eventually(() => expect(page.url()).toBe(`${url}#faults&period=day`));
   });
 }, 120_000);

@@ -22,6 +22,8 @@ import { billCalls } from "../../src/features/traffic/bill/calls.js";
 import { KvStore } from "./kv-store.js";
 import { pageRoutes } from "../../src/features/placement/api/page-routes.js";
 import type { NomadStatus } from "../../src/features/steering/eligibility/nomad-status-fields.js";
+import { zoneHistoryCalls } from "../../src/features/zone-history/calls.js";
+import type { ZoneStep } from "../../src/features/zone-history/step.js";
 import { LinkHistory, HISTORY_STEP_MS, STEPS_PER_DAY } from "../../src/sidecar/probe/links/link-history.js";
 import { PageStateCache } from "../../src/sidecar/view/live-state.js";
 import { fullView } from "./node-views.js";
@@ -29,8 +31,11 @@ import { identity, NOW_MS, verifiedState, workload } from "./records.js";
 import { placedState, placementSources, type ShownPlacement } from "./shown-placement.js";
 import { someGuard } from "./some-guard.js";
 import { someWorkloads } from "./some-workloads.js";
+import { storeSteps } from "./zone-history.js";
 
 export interface ShownCluster {
+  /** The stored history of the zones. */
+  zoneSteps?: readonly ZoneStep[];
   hosts: number;
   /** Hosts are numbered from 1. */
   nameOf?: (host: number) => string;
@@ -196,6 +201,8 @@ export async function servePage(first: ShownCluster, speed = 1) {
     const wanted = { sinceMs: Number(query.get("since") ?? NOW_MS - DAY_MS), id: query.get("id") ?? undefined };
     return { incidents: shown.incidents?.filter((one) => isSelected(one, wanted)) ?? [], isStored: !!shown.incidents };
   };
+  const zoneHistory = new KvStore();
+  await storeSteps(zoneHistory, first.zoneSteps ?? []);
   const api = new HttpApi({
     bind: { host: "127.0.0.1", port: 0 },
     insecureBind: false,
@@ -203,6 +210,12 @@ export async function servePage(first: ShownCluster, speed = 1) {
     calls: [
       workloadApi(someWorkloads()),
       billCalls(() => undefined),
+      zoneHistoryCalls({
+        consul: zoneHistory,
+        clock: { nowMs: () => NOW_MS, monoMs: () => performance.now() },
+        datacenter: () => "dc1",
+        isStarting: () => false,
+      }),
       {
         routes: rankingRoutes({
           services: async () => new Map(),

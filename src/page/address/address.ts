@@ -9,7 +9,7 @@ export type Tab = (typeof TABS)[number];
 export const LINK_METRICS = ["latency", "loss", "jitter", "bandwidth"] as const;
 export type LinkMetric = (typeof LINK_METRICS)[number];
 
-const PERIODS = ["day", "hour"] as const;
+const PERIODS = ["month", "day", "hour"] as const;
 
 /** The panel beside the map shows one item. A fault has no ID until it has an incident. */
 export type Item =
@@ -29,16 +29,19 @@ export interface View {
   measure?: LinkMetric | undefined;
   /** The charts' period. By default they follow the worst fault, and show the day while there is none. */
   period?: (typeof PERIODS)[number] | undefined;
+  /** The pair in the chart of zones. An empty name stands for the nodes without a zone. */
+  zones?: readonly [string, string] | undefined;
 }
 
 /** Returns the fragment with its `#`, or an empty string for the first view. */
-export function addressOf({ tab, policy, filter, item, measure, period }: View): string {
+export function addressOf({ tab, policy, filter, item, measure, period, zones }: View): string {
   const parts = [
     ...(tab === defaultTabOf(item) ? [] : [policy === undefined ? tab : `${tab}=${encodeURIComponent(policy)}`]),
     ...(tab === "workloads" && filter ? [`filter=${encodeURIComponent(filter)}`] : []),
     ...(item === undefined ? [] : [`${item.type}=${valuesOf(item).map(encodeURIComponent).join()}`]),
     ...(measure === undefined || measure === "latency" ? [] : [`measure=${measure}`]),
     ...(period === undefined ? [] : [`period=${period}`]),
+    ...(zones === undefined ? [] : [`zone=${encodeURIComponent(zones[0])}&peer=${encodeURIComponent(zones[1])}`]),
   ];
   return parts.length === 0 ? "" : `#${parts.join("&")}`;
 }
@@ -61,7 +64,9 @@ export function parseAddress(fragment: string): View {
   const policy = (hasPolicies && valueOf(tab)) || undefined;
   const measure = LINK_METRICS.find((name) => name === valueOf("measure"));
   const period = PERIODS.find((name) => name === valueOf("period"));
-  return { tab, policy, filter: valueOf("filter"), item, measure, period };
+  const zone = valueOf("zone");
+  const zones = zone === undefined ? undefined : ([zone, valueOf("peer") ?? zone] as const);
+  return { tab, policy, filter: valueOf("filter"), item, measure, period, zones };
 }
 
 function defaultTabOf(item: Item | undefined): Tab {

@@ -87,7 +87,7 @@ export function ItemLink({ item, children }: { item: Item; children: ComponentCh
 export function useScrollToAddress(): void {
   useLayoutEffect(() => {
     // The map and the charts are at the top.
-    if (addressOf({ ...view.peek(), measure: undefined, period: undefined }) === "") return;
+    if (addressOf({ ...view.peek(), measure: undefined, period: undefined, zones: undefined }) === "") return;
     const heading = view.peek().item && document.querySelector<HTMLElement>(".details h2, .days h2");
     heading?.focus({ preventScroll: true });
     const target = heading?.closest("section") ?? document.querySelector(".tabs");

@@ -1,4 +1,4 @@
-/** Charts the cluster's faults and its worst links on a common time axis, or the links of the selected fault. */
+/** Charts the cluster's faults, its zones and its worst links on a common time axis, or the links of the selected fault. */
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { isInterruption } from "../../beacon/diagnosis/summary/faults.js";
@@ -31,8 +31,9 @@ import { FaultChart, TimeAxis } from "./chart.js";
 import { type HostPair, LinkChart, useLinkHistories } from "./link-chart.js";
 import { chosenRange, PeriodChoice } from "./range.js";
 import { type FaultPeriod, overlaps, type TimeRange } from "./steps.js";
+import { useZoneHistory, ZoneChart } from "./zones.js";
 
-/** This many links are charted, until the user asks for more. */
+/** This many links are charted, until the user asks for more. The zones' chart takes the place of one. */
 const MAX_CHARTS = { initial: 3, more: 50 };
 
 function faultRange({ sinceMs, untilMs }: ListedFault, atMs: number): TimeRange {
@@ -106,15 +107,19 @@ function Charts() {
   const { atMs = 0, verdict } = cluster.value ?? {};
   const worst = useWorstLinks();
   const [item, fault] = [selection.value, selectedFault.value];
-  const hasCharts = item === undefined || (fault !== undefined && faultRange(fault, atMs).untilMs > atMs - DAY_MS);
-  const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
-  const shown = pairs.slice(0, hasCharts ? MAX_CHARTS[showsAllCharts.value && isBad ? "more" : "initial"] : 0);
-  const { stepsOf, status } = useLinkHistories(shown);
-  const faults = clusterFaultPeriods().filter(({ untilMs }) => untilMs > atMs - DAY_MS);
   const around = fault ?? leadingFault.value;
-  const { range, title } = chosenRange(around && faultRange(around, atMs), [
+  const focus = around && faultRange(around, atMs);
+  const zones = useZoneHistory(fault !== undefined || view.value.period === undefined ? focus : undefined);
+  const hasLinks = item === undefined || (fault !== undefined && faultRange(fault, atMs).untilMs > atMs - DAY_MS);
+  const hasCharts = hasLinks || (fault !== undefined && zones.chart !== undefined);
+  const rows = MAX_CHARTS.initial - Number(zones.chart !== undefined);
+  const [pairs, isBad] = fault === undefined ? [worst.pairs, worst.isBad] : [affectedLinks(fault), false];
+  const shown = pairs.slice(0, !hasLinks ? 0 : showsAllCharts.value && isBad ? MAX_CHARTS.more : rows);
+  const { stepsOf, status } = useLinkHistories(shown);
+  const faults = clusterFaultPeriods();
+  const { range, title } = chosenRange(focus, [
     ...shown.flatMap((pair) => stepsOf(pair) ?? []),
-    ...faults,
+    ...[...faults, ...zones.steps].filter(({ untilMs }) => untilMs > atMs - DAY_MS),
   ]);
   return (
     <section class="days" aria-labelledby="days">
@@ -139,6 +144,7 @@ function Charts() {
               </span>
               <FaultChart name="Faults of the whole cluster" {...{ range, faults }} />
             </li>
+            <ZoneChart {...zones} range={range} />
             {shown.map(({ from, to }) => (
               <li key={`${from} ${to}`}>
                 {/* The present values would be read as those of a fault that has ended. */}
@@ -149,10 +155,10 @@ function Charts() {
           </ul>
         </>
       )}
-      {!hasCharts && fault !== undefined && <p class="none">The charts of links reach back only 24 hours.</p>}
-      {isBad && pairs.length > MAX_CHARTS.initial && (
+      {!hasLinks && fault !== undefined && <p class="none">The charts of links reach back only 24 hours.</p>}
+      {isBad && pairs.length > rows && (
         <button onClick={() => (showsAllCharts.value = !showsAllCharts.value)}>
-          {showsAllCharts.value ? "fewer" : `${pairs.length - MAX_CHARTS.initial} more`}
+          {showsAllCharts.value ? "fewer" : `${pairs.length - rows} more`}
         </button>
       )}
       {hasCharts && <p class="limits">Hatched: no data. Each sidecar's own page has the history of its links.</p>}
