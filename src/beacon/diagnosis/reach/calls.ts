@@ -4,7 +4,7 @@ import { kindOfPort, type PortKind, type PortOffer, type PortTest } from "../../
 import type { NodeState } from "../../records/record.js";
 import { isCurrent, isTrusted, type NodeView } from "../../trust/node-view.js";
 
-export type ReachState = Pick<NodeState, "node" | "portOffer" | "portTests">;
+export type ReachState = Pick<NodeState, "node" | "portOffer" | "portTests"> & Partial<Pick<NodeState, "address">>;
 
 /** What one caller has found on one kind of a client's ports. One reached container is enough. */
 export interface Call {
@@ -23,6 +23,8 @@ export interface Call {
 export interface Client {
   node: string;
   offer: PortOffer;
+  /** True if Nomad gives allocations the address of the node's Consul agent. */
+  usesConsulAddress: boolean;
   /** At most one call of each kind from each caller. */
   calls: Record<PortKind, Call[]>;
 }
@@ -35,8 +37,14 @@ export function currentStatesOf(nodes: Iterable<NodeView>): ReachState[] {
 /** A test of a port that is no longer offered is left out, so an allocation or a sidecar that stops raises no alarm. */
 export function clientsOf(states: readonly ReachState[]): Client[] {
   const clients = new Map<string, Client>();
-  for (const { node, portOffer: offer } of states)
-    if (offer) clients.set(node, { node, offer, calls: { host: [], container: [] } });
+  for (const { node, address, portOffer: offer } of states)
+    if (offer)
+      clients.set(node, {
+        node,
+        offer,
+        usesConsulAddress: offer.address === address,
+        calls: { host: [], container: [] },
+      });
   for (const state of states)
     for (const tests of groupBy(state.portTests ?? [], ({ peer }) => peer)) {
       const client = tests[0].peer === state.node ? undefined : clients.get(tests[0].peer);

@@ -15,8 +15,14 @@ export function likeOf(clients: readonly Client[], nowMs: number) {
   const hasGroupAddress = comparisonOf(clients, (_, { offer }) => offer.group, hasRightAddress);
   const hasClusterAddress = comparisonOf(clients, () => "", hasRightAddress);
   const areReachedAtAll = pollOf(clients, (calls) => calls.some(isReached));
+  const byGroup = groupByKey(clients, ({ offer }) => offer.group);
   return {
     isRouteOpen,
+    /** Returns whether most of the like use their Consul address for workloads and this client does not, or the reverse. */
+    hasOddAddress({ offer, usesConsulAddress }: Client): boolean {
+      const group = byGroup.get(offer.group) ?? [];
+      return group.filter((other) => other.usesConsulAddress !== usesConsulAddress).length * 2 > group.length - 1;
+    },
     /** Returns whether this failed call would have succeeded on a sound client. */
     shouldSucceed(call: Call, client: Client): boolean {
       // No firewall explains a wrong address. If most clients have one, their workloads are not meant to be reached.

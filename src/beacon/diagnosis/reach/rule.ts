@@ -62,9 +62,10 @@ function withoutBadLinks(clients: readonly Client[], faults: FaultsByLink): read
   const bad = [...faults.values()].flatMap(([worst]) => (worst.level === "bad" ? [endsOf(worst)] : []));
   const pairs = new Set(bad.flatMap((ends) => [ends.join("\n"), ends.toReversed().join("\n")]));
   if (pairs.size === 0) return clients;
-  return clients.map(({ node, offer, calls }) => {
+  return clients.map((client) => {
+    const { node, calls } = client;
     const counts = (call: Call) => isReached(call) || !pairs.has(`${call.caller}\n${node}`);
-    return { node, offer, calls: { host: calls.host.filter(counts), container: calls.container.filter(counts) } };
+    return { ...client, calls: { host: calls.host.filter(counts), container: calls.container.filter(counts) } };
   });
 }
 
@@ -82,7 +83,12 @@ function clientFinding(client: Client, like: Like, nowMs: number): ClientFinding
   // A firewall does not explain the failure of containers that were still reached after it had closed the host's port.
   const failedLater = host && container?.wasReached && !isRecent(host.sinceMs, container.sinceMs);
   const isFirewall = host !== undefined && !(failedLater && host.sinceMs < sinceMs);
-  const cause = (host ?? container)?.isWrongAddress ? "address" : isFirewall ? "firewall" : "forwarding";
+  // An address that leads nowhere fails just as a firewall does, but is on another interface than those of the like. A
+  // client that is meant to differ, and also has a firewall, is taken for one with a wrong address.
+  const leadsNowhere =
+    host?.wasReached === false && !client.calls.container.some(isReached) && like.hasOddAddress(client);
+  const cause =
+    leadsNowhere || (host ?? container)?.isWrongAddress ? "address" : isFirewall ? "firewall" : "forwarding";
   // Docker's ports bypass the host's firewall, so a closed host port says nothing about containers.
   const areContainersHit = cause !== "firewall" || container !== undefined;
   const isUsed = (host && offer.usesHostPorts) || (areContainersHit && offer.usesContainerPorts) || undefined;

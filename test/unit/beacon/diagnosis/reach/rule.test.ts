@@ -84,6 +84,19 @@ describe.each([3, 4, 8])("workloadPortFindings with %i clients", (size) => {
     expect(summaryOf(calledStates({ size, ...given }))).toEqual(expected);
   });
 
+  test.each<[string, (isFirst: boolean) => boolean, string]>([
+    ["only it has another address than Consul's", (isFirst) => !isFirst, "address"],
+    ["only it has Consul's address", (isFirst) => isFirst, "address"],
+    ["all have Consul's address", always, "firewall"],
+    ["none has Consul's address", never, "firewall"],
+  ])("tells why a client was never reached if %s", (_, usesConsulAddress, cause) => {
+    const states = calledStates({ size, blocks: allOf1, offerOf: () => EMPTY }).map((state, i) => ({
+      ...state,
+      address: (usesConsulAddress(i === 0) && state.portOffer?.address) || `192.0.2.${i + 1}`,
+    }));
+    expect(summaryOf(states)).toEqual([`degraded ${cause} node-1`]);
+  });
+
   test.each<[string, Case]>([
     ["a healthy cluster", {}],
     ["a firewall that admits only a load balancer", { blocks: always }],
