@@ -81,15 +81,21 @@ export class NodeReports {
     // If the node is still bad, this leader takes it out again, and the report continues.
     if (last !== undefined && isReleasedForHandOver(last, nowMs)) return [report];
     const end = last && { atMs: nowMs, untilMs: last.atMs, what: last.what };
-    const jobs = report.jobs ?? (await this.#readJobs(report, review, { isLastChance: end !== undefined }));
+    const newsMs = unreportedSinceMs(report, ledger);
+    const isLastChance = end !== undefined;
+    const jobs = newsMs === undefined ? undefined : await this.#readJobs(report, review, { newsMs, isLastChance });
     return [{ ...report, ...(jobs && { jobs }), ...(end && { end }) }];
   }
 
   /** Returns undefined while more jobs are about to leave. */
-  async #readJobs(report: NodeReport, review: Review, { isLastChance }: { isLastChance: boolean }) {
+  async #readJobs(
+    report: NodeReport,
+    review: Review,
+    { newsMs, isLastChance }: { newsMs: number; isLastChance: boolean },
+  ) {
     const { datacenter, ledger, before, leadsSinceMs, nowMs, signal } = review;
     const { node, clientId, sinceMs } = report;
-    const waitedMs = nowMs - Math.max(sinceMs, leadsSinceMs);
+    const waitedMs = nowMs - Math.max(newsMs, leadsSinceMs);
     const mayWait = !isLastChance && waitedMs < WAIT_MS.max;
     const isMoving = ledger.moves.some((move) => move.node === node && move.hasFailed !== true);
     if (mayWait && (waitedMs < WAIT_MS.min || isMoving)) return undefined;
@@ -103,7 +109,7 @@ export class NodeReports {
     const lastEndMs = before.findLast((one) => one.node === node && one.end !== undefined)?.end?.untilMs ?? 0;
     const fromMs = Math.max(lastEndMs, sinceMs - EARLIER_MOVES_MS);
     const moves = withArchive(archive?.value, ledger.actions).filter(
-      (one) => one.node === node && one.goal === FAULTY.name && !one.isDryRun && one.atMs > fromMs,
+      (one) => isMoveOff(node, one) && one.atMs > fromMs,
     );
     return { atMs: nowMs, moved: firstOf(movedJobs(moves)), ...(staying && { staying: firstOf(staying) }) };
   }
@@ -124,6 +130,15 @@ export class NodeReports {
       count: same.length,
     }));
   }
+}
+
+/** Returns the time of the first event that the report lacks. A job that leaves late makes it due again. */
+function unreportedSinceMs({ node, sinceMs, jobs }: NodeReport, { actions }: Ledger): number | undefined {
+  return jobs === undefined ? sinceMs : actions.find((one) => isMoveOff(node, one) && one.atMs > jobs.atMs)?.atMs;
+}
+
+function isMoveOff(node: string, action: LedgerAction): boolean {
+  return action.node === node && action.goal === FAULTY.name && !action.isDryRun;
 }
 
 function isEndOf({ node, sinceMs }: NodeReport, action: LedgerAction): boolean {

@@ -153,6 +153,22 @@ describe("the messages about an ineligible node", () => {
     );
   });
 
+  test("are corrected once if a job that stayed leaves later", async () => {
+    const cluster = new Cluster();
+    cluster.takeOut("web-7");
+    cluster.run("shop/front", { reason: { code: "closed-client", nodes: ["web-3"], isContainers: false } });
+    const [first] = await cluster.messagesWithin(25);
+    expect(first?.text).toContain("IBRL has moved no allocation off it.");
+    [cluster.running, cluster.stays] = [[], []];
+    cluster.moves = [cluster.move("front")];
+    expect(await cluster.messagesWithin(2)).toEqual([]);
+    cluster.move("front");
+    cluster.moves = [];
+    expect(await cluster.messagesWithin(30)).toMatchObject([
+      { id: first?.id, text: expect.stringContaining("off it: 2 of `shop/front`.\nNo job is left there") },
+    ]);
+  });
+
   test.each<[string, Parameters<Cluster["run"]>[1], RegExp]>([
     ["shop/ledger", {}, /--rebalance-except excludes the job/],
     ["shop/import", { job: { Type: "batch" } }, /moves only service jobs/],
