@@ -204,6 +204,36 @@ export const LONG_SUITES = [
     tests: long("rebalancing"),
   },
   {
+    name: "port-faults",
+    purpose:
+      "Gives clients closed ports, a loopback address, no forwarding and a flushed NAT table, after `hypercore " +
+      "install`. The command and the webhook must name each within three minutes, and report its repair.",
+    needs: ["root", "micromamba"],
+    minutes: 9,
+    gate: true,
+    tests: long("workload-ports/faults"),
+  },
+  {
+    name: "port-moves",
+    purpose:
+      "Rebalances jobs and fails a database over beside two closed clients, under requests through Traefik. No " +
+      "instance may land on one, until ineligibility or an accepted silence lifts the hold.",
+    needs: ["root", "micromamba"],
+    minutes: 14,
+    gate: true,
+    tests: long("workload-ports/moves"),
+  },
+  {
+    name: "port-policies",
+    purpose:
+      "Runs firewalls that are meant, stopping containers, an update and a sidecar of the last release. None may " +
+      "cause a finding about the workloads' ports.",
+    needs: ["root", "micromamba"],
+    minutes: 15,
+    gate: true,
+    tests: long("workload-ports/policies"),
+  },
+  {
     name: "full-zone",
     purpose:
       "Fills the database's zone, and lets a client in the other zone lose packets. Groups with and without " +

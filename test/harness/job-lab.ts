@@ -135,7 +135,7 @@ export class JobLab {
       secured: this.secured ? securedBy(rules, this.layout.usesAutoEncrypt) : undefined,
       ...(runsProxies && { env: { ...localEnvironment(), PATH: this.env["PATH"] } }),
       consulConfig: (index) => ({
-        ...(runsProxies && { ports: { grpc: 8502 } }),
+        ...(runsProxies && { ports: this.secured ? { grpc_tls: 8503 } : { grpc: 8502 } }),
         ...(zones && !this.layout.lacksZoneLabels && { node_meta: { zone: zones[index] } }),
         client_addr: "0.0.0.0",
         connect: { enabled: true },

@@ -51,7 +51,7 @@ export class RoutedLab extends OperatedLab {
     this.#traefik = await startTraefik(this);
   }
 
-  async startCalls(jobs: RoutedJob[]): Promise<void> {
+  async startCalls(jobs: Pick<RoutedJob, "name">[]): Promise<void> {
     this.#caller = await startCaller(this, jobs, CALLS_PER_S);
   }
 
