@@ -204,36 +204,6 @@ export const LONG_SUITES = [
     tests: long("rebalancing"),
   },
   {
-    name: "port-faults",
-    purpose:
-      "Gives clients closed ports, a loopback address, no forwarding and a flushed NAT table, after `hypercore " +
-      "install`. The command and the webhook must name each within three minutes, and report its repair.",
-    needs: ["root", "micromamba"],
-    minutes: 9,
-    gate: true,
-    tests: long("workload-ports/faults"),
-  },
-  {
-    name: "port-moves",
-    purpose:
-      "Rebalances jobs and fails a database over beside two closed clients, under requests through Traefik. No " +
-      "instance may land on one, until ineligibility or an accepted silence lifts the hold.",
-    needs: ["root", "micromamba"],
-    minutes: 14,
-    gate: true,
-    tests: long("workload-ports/moves"),
-  },
-  {
-    name: "port-policies",
-    purpose:
-      "Runs firewalls that are meant, stopping containers, an update and a sidecar of the last release. None may " +
-      "cause a finding about the workloads' ports.",
-    needs: ["root", "micromamba"],
-    minutes: 15,
-    gate: true,
-    tests: long("workload-ports/policies"),
-  },
-  {
     name: "full-zone",
     purpose:
       "Fills the database's zone, and lets a client in the other zone lose packets. Groups with and without " +
@@ -342,19 +312,29 @@ export const LONG_SUITES = [
     purpose:
       "Checks the cost of known traffic from Docker, bridge and host jobs, behind a firewall and through tunnels. " +
       "It also checks incomplete bills, and monthly totals across a restart, a month's end and a destroyed node, " +
-      "beside the last release.",
+      "beside the last release. " +
+      "A name then passes from machine to machine, which tests trust, the bill and pruning.",
     needs: ["root", "micromamba", "docker.io"],
-    minutes: 25,
-    tests: long("bills", "cloud-bills", "complete-bills", "dual-stack-bills", "firewalled-bills", "monthly-bill"),
+    minutes: 35,
+    tests: long(
+      "bills",
+      "cloud-bills",
+      "complete-bills",
+      "dual-stack-bills",
+      "firewalled-bills",
+      "monthly-bill",
+      "reused-names",
+    ),
   },
   {
-    name: "reused-names",
+    name: "workload-ports",
     purpose:
-      "Passes a name from machine to machine with ACLs, beside the last release, and checks trust, the bill and " +
-      "pruning.",
-    needs: ["root"],
-    minutes: 10,
-    tests: long("reused-names"),
+      "Gives clients closed ports, a loopback address, no forwarding and a flushed NAT table, after `hypercore " +
+      "install`. Each must be named within three minutes, and no move may land behind one. Firewalls that are meant " +
+      "must stay quiet.",
+    needs: ["root", "micromamba"],
+    minutes: 38,
+    tests: long("workload-ports/faults", "workload-ports/moves", "workload-ports/policies"),
   },
   {
     name: "causes",
@@ -472,17 +452,12 @@ export const LONG_SUITES = [
   },
   {
     name: "web-ui",
-    purpose: "Watches a restart, a frozen sidecar and a dead node in the web UI, on a desktop and on a phone.",
-    needs: [],
-    minutes: 12,
-    tests: long("web-ui"),
-  },
-  {
-    name: "link-charts",
-    purpose: "Reads a past delay and loss in the web UI's chart, also from a later `hypercore ui` and without Consul.",
+    purpose:
+      "Watches a restart, a frozen sidecar and a dead node in the web UI, on a desktop and on a phone. It reads a past " +
+      "delay and loss in a chart, also from a later `hypercore ui` and without Consul.",
     needs: ["root"],
-    minutes: 10,
-    tests: long("link-charts"),
+    minutes: 22,
+    tests: long("web-ui", "link-charts"),
   },
   {
     name: "doctor",

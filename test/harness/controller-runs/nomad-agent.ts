@@ -213,6 +213,8 @@ class NomadRequest {
 function parseCondition(text: string): (entry: Record<string, unknown>) => boolean {
   const keys = [...text.matchAll(/"(\w+)" in Meta/g)].map(([, key = ""]) => key);
   if (keys.length > 0) return (entry) => keys.some((key) => key in (entry["Meta"] as object));
+  const choices = /^\((.*)\)$/.exec(text)?.[1]?.split(" or ").map(parseCondition);
+  if (choices !== undefined) return (entry) => choices.some((test) => test(entry));
   const [, field, operator, value = ""] = /^([\w.]+) (==|!=|matches) "([^"]*)"$/.exec(text) ?? [];
   if (field === undefined) throw new Error(`The model of Nomad lacks the filter ${text}`);
   return (entry) => {
