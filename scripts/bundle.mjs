@@ -93,16 +93,22 @@ function bundleTogether(entryPoints) {
 /**
  * In one build with the others, this entry would be cut into dozens of shared chunks. As one CommonJS file it needs no
  * loader of ES modules, and it loads a module of Node.js only if the code that uses it runs.
+ *
+ * It repeats code of the other bundle, so its names are shortened to keep the package small. Its source map has them.
  */
-function bundleListings() {
-  return build({
+async function bundleListings() {
+  const outfile = `${OUTPUT}/listings.cjs`;
+  const result = await build({
     ...COMMON_OPTIONS,
     ...SOURCE_MAPS,
+    sourcemap: "inline", // The next pass continues this map.
     entryPoints: ["dist/commands/listings.js"],
-    outfile: `${OUTPUT}/listings.cjs`,
+    outfile,
     format: "cjs",
     plugins: [redirectToShared(IMPORTS_OF_SHARED)],
   });
+  await shortenNames(outfile, SOURCE_MAPS);
+  return result;
 }
 
 async function bundleShared([file, modules]) {
@@ -129,9 +135,10 @@ async function bundleShared([file, modules]) {
  * esbuild wraps each module in an arrow function if it shortens names while it bundles. V8 scans the functions inside
  * an arrow function again at each start, which makes a short command a tenth slower.
  */
-function shortenNames(file) {
+function shortenNames(file, options = {}) {
   return build({
     ...COMMON_OPTIONS,
+    ...options,
     bundle: false,
     alias: {},
     external: [],
