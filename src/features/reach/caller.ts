@@ -62,7 +62,7 @@ export class Caller {
   #targets = new Map<string, Target>();
   /** The address at which each peer has last greeted. */
   readonly #provenAddresses = new Map<string, string>();
-  /** By peer, the calls that another program has accepted, and the address of the last. */
+  /** The number of calls to each peer that another program has accepted, with the last time and address. */
   readonly #strangers = new Map<string, { count: number; atMs: number; address: string }>();
 
   constructor(private readonly deps: CallerDeps) {}
