@@ -54,6 +54,7 @@ const LAYERS = [
   "features/steering/health/",
   "features/steering/round/",
   "features/steering/ledger.ts",
+  "features/steering/ledger-sentences.ts",
   "features/steering/update-guard.ts",
   "features/steering/client-cache.ts",
   "features/pinned-workloads/",

@@ -25,6 +25,7 @@ import { withoutQuietTime } from "../../beacon/incidents/outbox.js";
 import { HISTORY_FINAL_AFTER_MS, LOCATING_MS } from "../../beacon/incidents/waits.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { DAY_MS } from "../../base/text/time-text.js";
+import { isMove } from "../steering/ledger.js";
 import { hasRoomFor, hasRoomForEnded, keptOf } from "./limits.js";
 import type { FaultStatus } from "./locating.js";
 
@@ -435,11 +436,12 @@ function withActions(incident: Incident, actions: readonly IncidentAction[]): In
   const added = actions.filter(
     ({ node, atMs, what }) => node === finding.nodes[0] && atMs > lastMs && (atMs <= untilMs || what === "eligible"),
   );
-  // A move's sentences grow once its replacement has landed, or has failed.
+  // The ledger completes a move once its replacement has landed or failed. No two moves begin at the same time.
   const known = incident.actions.map(
-    (old) => actions.find((one) => one.atMs === old.atMs && one.reason.startsWith(`${old.reason} `)) ?? old,
+    (old) =>
+      actions.find((one) => isMove(one) && one.what === old.what && one.node === old.node && one.atMs === old.atMs) ??
+      old,
   );
-  if (added.length === 0 && known.every((one, i) => one === incident.actions[i])) return incident;
   // The first action is kept, because it says when the node was taken out.
   const all = [...known, ...added];
   return { ...incident, actions: [...all.slice(0, 1), ...all.slice(1).slice(1 - MAX_ACTIONS)] };

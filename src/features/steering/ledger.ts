@@ -1,7 +1,7 @@
 /**
  * The ledger is one JSON value in Consul KV. It records which Nomad clients the placement leader is changing, and its
  * recent actions. The leader writes it with check-and-set before each call to Nomad, so that any later leader can
- * finish or undo the action. Times are Unix milliseconds.
+ * finish or undo the action. Times are Unix milliseconds. Sentences are stored only to be shown, and no decision reads them.
  */
 import type { CallOptions, ConsulApi } from "../../agents/consul/api.js";
 import {
@@ -15,10 +15,11 @@ import {
   string,
   text,
 } from "../../base/json/json-fields.js";
-import { flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
+import { type Fields, flag, RecordError, type RecordOf, stringEnum } from "../../base/fields.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { groupBy, groupByKey } from "../../base/group-by.js";
 import { ledgerKey } from "../placement/leader/ledger-key.js";
+import { decodeHandOver, decodeMove, decodeMoveAction, decodeRefusal } from "./ledger-sentences.js";
 
 const ENTRY_PHASES = [
   "disabling", // The leader is about to make the client ineligible, or has not seen the result yet.
@@ -37,6 +38,8 @@ const entryFields = {
   atMs: count,
   /** A sentence that tells the operator why the phase began. */
   reason: string,
+  /** True if the client becomes eligible only because the leader shuts down. */
+  isHandOver: optional(flag),
   /**
    * `clientIndex` and `lastDrain` are the client's values before IBRL changed it. A difference shows that an operator
    * has changed or drained the client since.
@@ -76,7 +79,9 @@ const moveFields = {
   endedAtMs: optional(count),
   /** True while the allocation's end is long overdue. */
   isLingering: optional(flag),
-  /** A sentence that says why the allocation moves. Absent if it leaves an ineligible node, whose own action says why. */
+  /** True if the allocation leaves because IBRL has made its node ineligible. That node's own action says why. */
+  wasIneligible: optional(flag),
+  /** A sentence that says why it moves otherwise. A leader of release 0.16 reads its absence as `wasIneligible`. */
   rankReason: optional(string),
   goal,
   /** The allocation is its group's only one, so the group is down until the replacement is healthy. */
@@ -96,11 +101,7 @@ export interface AllocationMove extends StoredMove {
     | "replacing"; // The move waits for a healthy replacement, and lets other jobs go ahead.
 }
 const moveIn = (phase: AllocationMove["phase"]) =>
-  mapped(object(moveFields), (move): AllocationMove => ({
-    ...move,
-    ...(move.rankReason === undefined && { goal: "faulty", isOffFaultyNode: true }),
-    phase,
-  }));
+  mapped(decoded(moveFields, decodeMove), (move): AllocationMove => ({ ...move, phase }));
 
 /** Describes a group's last move for some goals, and counts those before it (planner/attempts.ts). */
 export type Attempt = RecordOf<typeof attemptFields>;
@@ -147,9 +148,8 @@ const OUTCOMES = [
   "failed", // The replacement crashed, or was not healthy in time.
 ] as const;
 
-/** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
-export type LedgerAction = RecordOf<typeof actionFields>;
-const actionFields = {
+/** The fields of an action that the commands and the API list. */
+const listedFields = {
   atMs: count,
   node: text,
   /** One of `ineligible`, `eligible`, `left-to-operator`, `moved` or `followed`. Later releases can add more. */
@@ -168,6 +168,18 @@ const actionFields = {
   destination: optional(text),
   outcome: lenient(stringEnum(OUTCOMES)),
 };
+
+/** An action is one entry in the history of eligibility changes and moves, which is kept for the operator. */
+export type LedgerAction = RecordOf<typeof actionFields>;
+const actionFields = {
+  ...listedFields,
+  isHandOver: entryFields.isHandOver,
+  /** The node of a move's first replacement. */
+  landedOn: optional(text),
+  /** The words for a move that has no `goal`. */
+  cause: optional(text),
+};
+const storedAction = decoded(actionFields, (one) => (isMove(one) ? decodeMoveAction(one) : decodeHandOver(one)));
 
 /** The first move that a group in a dry run would have made after a change of the ranks (planner/dry-run.ts). */
 export type DryRunRecord = RecordOf<typeof dryRunFields>;
@@ -206,10 +218,16 @@ const followingFields = {
 };
 
 /** The leader declines to make a bad node ineligible (`stays-eligible`), or to move an allocation off it (`stays`). */
-export interface Refusal extends LedgerAction {
+export type Refusal = RecordOf<typeof refusalFields>;
+const refusalFields = {
+  ...listedFields,
+  /** The first eight characters of the ID of the allocation that stays. */
+  shortId: optional(text),
+  /** The code of the reason. Releases up to 0.16 store none. */
+  code: optional(text),
   /** Absent while the reason holds. */
-  untilMs?: number;
-}
+  untilMs: optional(count),
+};
 
 type Failure = RecordOf<typeof failureFields>;
 const failureFields = { atMs: count, jobId: text };
@@ -255,7 +273,7 @@ const LEDGER_VERSION = 1;
 
 const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
-  notes: arrayOrEmpty(object(entryFields)),
+  notes: arrayOrEmpty(decoded(entryFields, decodeHandOver)),
   // Each phase has a field of its own, which is what leaders of release 0.15 read.
   marked: arrayOrEmpty(moveIn("marked")),
   move: optional(moveIn("stopping")),
@@ -264,10 +282,18 @@ const storedLedger = object({
   lastOptionalFailure: optional(object(failureFields)),
   repairs: optional(arrayOrEmpty(object(repairFields))),
   optionalServedAtMs: optional(count),
-  actions: arrayOrEmpty(object(actionFields)),
-  refusals: optional(arrayOrEmpty(object({ ...actionFields, untilMs: optional(count) }))),
+  actions: arrayOrEmpty(storedAction),
+  refusals: optional(arrayOrEmpty(decoded(refusalFields, decodeRefusal))),
   following: optional(object(followingFields)),
 });
+
+/**
+ * Declares an object whose missing fields `decode` takes from its sentences. The fields keep the table's order, because the
+ * leader compares the encoded ledgers to skip a write.
+ */
+function decoded<F extends Fields>(fields: F, decode: (stored: RecordOf<F>) => Partial<RecordOf<F>>) {
+  return mapped(object(fields), (stored): RecordOf<F> => ({ ...stored, ...decode(stored), ...stored }));
+}
 
 export class LedgerError extends Error {
   override readonly name = "LedgerError";
@@ -279,13 +305,24 @@ export function inPhase({ moves }: Pick<Ledger, "moves">, phase: AllocationMove[
   return moves.filter((move) => move.phase === phase);
 }
 
-/** Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. */
-export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], nowMs: number): Ledger {
-  const keyOf = ({ node, what, reason, isDryRun }: LedgerAction) => JSON.stringify([node, what, reason, isDryRun]);
+export function isMove({ what }: { what: string }): boolean {
+  return what === "moved" || what === "followed";
+}
+
+/**
+ * Ends the ledger's refusals that are not among the `present` ones, and adds those that are new. A refusal lasts as long as
+ * its code does, and takes the present words.
+ */
+export function withRefusals(ledger: Ledger, present: readonly Refusal[], nowMs: number): Ledger {
+  const keyOf = ({ node, what, shortId, isDryRun }: Refusal) => JSON.stringify([node, what, shortId, isDryRun]);
   const added = new Map(present.map((one) => [keyOf(one), one]));
-  const known = (ledger.refusals ?? []).map((one) =>
-    one.untilMs !== undefined || added.delete(keyOf(one)) ? one : { ...one, untilMs: nowMs },
-  );
+  const known = (ledger.refusals ?? []).map((one) => {
+    if (one.untilMs !== undefined) return one;
+    const now = added.get(keyOf(one));
+    if (now === undefined || (one.code ?? now.code) !== now.code) return { ...one, untilMs: nowMs };
+    added.delete(keyOf(one));
+    return { ...one, ...omitUndefined({ code: now.code }), reason: now.reason };
+  });
   const ended = known.filter(({ untilMs }) => untilMs !== undefined).slice(-MAX_REFUSALS);
   const lasting = [...known.filter(({ untilMs }) => untilMs === undefined), ...added.values()].slice(0, MAX_REFUSALS);
   return ended.length + lasting.length === 0 ? ledger : { ...ledger, refusals: [...ended, ...lasting] };
@@ -293,7 +330,7 @@ export function withRefusals(ledger: Ledger, present: readonly LedgerAction[], n
 
 /** Returns what the leader did and what it declined to do, and the `others`, the oldest first. */
 export function actionsOf({ actions, refusals = [] }: Ledger, others: readonly LedgerAction[] = []): LedgerAction[] {
-  const { read } = object(actionFields);
+  const { read } = object(listedFields);
   return [...actions, ...refusals, ...others].map((one) => omitUndefined(read(one))).sort((a, b) => a.atMs - b.atMs);
 }
 
@@ -349,6 +386,6 @@ export function encodeLedger(ledger: Ledger): string {
 function sharedStays(stays: Following["stays"]): RecordOf<typeof sharedStayFields>[] {
   let bytes = 0;
   return groupBy(stays, ({ goal: name, reason }) => `${name} ${reason}`)
-    .map(([first, ...rest]) => (rest.length === 0 ? first : { ...first, others: rest.map((one) => one.allocationId) }))
+    .map(([first, ...more]) => (more.length === 0 ? first : { ...first, others: more.map((one) => one.allocationId) }))
     .filter((entry) => (bytes += Buffer.byteLength(JSON.stringify(entry))) <= MAX_STAYS_BYTES);
 }

@@ -169,7 +169,7 @@ export class RoundLoop {
     const outcome = await this.#keeper.reconcile(round);
     if (outcome === undefined) this.#loggedWarnings.clear();
     const { hasLedgerChanged = false, skipped = [] } = outcome ?? {};
-    for (const fields of skipped) this.#warnOnce(fields, "a bad host stays eligible in Nomad");
+    for (const { node, reason } of skipped) this.#warnOnce({ node, reason }, "a bad host stays eligible in Nomad");
     if (hasLedgerChanged || round.mode === "stopping") return;
     if (!(await this.#mover.step(round))) await this.#recordRefusals(round, skipped);
   }
@@ -183,11 +183,14 @@ export class RoundLoop {
         { node, job: stay.jobId, allocation: stay.allocationId, reason },
         "an allocation stays on a bad host",
       );
-      return { what: "stays", node, reason: `${allocationText(stay)} ${reason}` };
+      const fields = { node, shortId: stay.allocationId.slice(0, 8), code: stay.reason.code };
+      return { what: "stays", ...fields, reason: `${allocationText(stay)} ${reason}` };
     });
-    const present = [...skipped.map((one) => ({ what: "stays-eligible", ...one })), ...staying].map(
-      ({ node, what, reason }) => ({ atMs, node, what, reason, isDryRun: round.mode === "dry-run" }),
-    );
+    const present = [...skipped.map((one) => ({ what: "stays-eligible", ...one })), ...staying].map((one) => ({
+      atMs,
+      ...one,
+      isDryRun: round.mode === "dry-run",
+    }));
     await round.write(withRefusals(round.ledger, present, atMs));
   }
 

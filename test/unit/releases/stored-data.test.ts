@@ -44,7 +44,7 @@ import {
 } from "../../../src/features/placement/targets/stored-failovers.js";
 import { readRoot, RUN_LOGS, SeriesDirectory, TRAFFIC_REPORTS } from "../../../src/features/signed-series.js";
 import { movesOf } from "../../../src/features/steering/api/placement/moves.js";
-import { encodeLedger, type Ledger, parseLedger } from "../../../src/features/steering/ledger.js";
+import { actionsOf, encodeLedger, type Ledger, parseLedger } from "../../../src/features/steering/ledger.js";
 import { noticesKey, readNotices } from "../../../src/features/steering/notices/stored-notices.js";
 import { readRebalancing, rebalancingKey } from "../../../src/features/steering/notices/stored-rebalancing.js";
 import { goalNamed } from "../../../src/features/steering/planner/goals.js";
@@ -390,7 +390,7 @@ const LEDGERS: Reader[] = [
     (fixture, name) => {
       const { actions } = JSON.parse(gunzipSync(fixture.file(name)).toString()) as { actions: object[] };
       expect(actions.length).toBeGreaterThanOrEqual(50);
-      expect(withArchive(fixture.file(name), [])).toEqual(actions);
+      expect(actionsOf({ notes: [], moves: [], actions: withArchive(fixture.file(name), []) })).toEqual(actions);
     },
   ],
   [

@@ -8,6 +8,19 @@ import { placementPrefix } from "../../../beacon/records/consul-documents.js";
 import { selectorName } from "../../../policy/file/service-selector.js";
 import { LEDGERS_PREFIX } from "../leader/ledger-key.js";
 
+/** Release 0.16 stores this line instead of `isUnknown`. */
+const STORED_UNKNOWN = /^The ranks are not up to date, so jobs may not have followed\./;
+
+const storedOutcome = json.object({
+  atMs: json.time,
+  /** The message on how the jobs followed. It is empty if no job follows the target, or if the target moved again first. */
+  lines: json.array(json.text),
+  /** A sentence on how far the jobs had come when the target moved again. */
+  interim: json.optional(json.text),
+  /** True if the leader could not tell whether the jobs had followed. */
+  isUnknown: json.optional(json.boolean),
+});
+
 /** Describes one move of a target. Without `from`, an entry can stand for all `count` moves, as release 0.15 stores them. */
 export type Failover = ReturnType<typeof failover.read>;
 const failover = json.object({
@@ -45,12 +58,8 @@ const failover = json.object({
   behind: json.optional(json.object({ count: json.count, first: json.array(json.text) })),
   /** True if a job had to wait for the end of a pause. */
   wasPaused: json.optional(json.boolean),
-  /**
-   * The `lines` say how the jobs followed, and are sent as a message. There are none if no job follows the target, or if the
-   * target moved again first. `interim` then says how far the jobs had come.
-   */
   outcome: json.optional(
-    json.object({ atMs: json.time, lines: json.array(json.text), interim: json.optional(json.text) }),
+    json.mapped(storedOutcome, (one) => (STORED_UNKNOWN.test(one.lines[0] ?? "") ? { ...one, isUnknown: true } : one)),
   ),
 });
 

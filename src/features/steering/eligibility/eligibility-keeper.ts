@@ -29,7 +29,7 @@ export interface EligibilityOutcome {
   /** The round's ledger is out of date, so the round must end. */
   hasLedgerChanged: boolean;
   /** The bad nodes that stay eligible. */
-  skipped: readonly { node: string; reason: string }[];
+  skipped: Readonly<EligibilityDecision["skipped"]>;
 }
 
 const MAX_CONCURRENT_READS = 4;

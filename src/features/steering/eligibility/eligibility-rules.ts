@@ -12,6 +12,7 @@ import type { ListedClient, NomadClient } from "../../../agents/nomad/steering/c
 import type { EligibilityMode } from "../round/round.js";
 import type { TimedNodeCondition } from "../round/node-conditions.js";
 import { type LedgerAction, CALL_LOST_AFTER_MS, type Ledger, type LedgerEntry } from "../ledger.js";
+import { HAND_OVER_SENTENCE } from "../ledger-sentences.js";
 
 export interface EligibilityInput {
   mode: EligibilityMode;
@@ -43,7 +44,13 @@ export interface EligibilityDecision {
   actions: LedgerAction[];
   calls: { clientId: string; isEligible: boolean }[];
   /** The bad nodes that stay eligible, each for the given reason. */
-  skipped: { node: string; reason: string }[];
+  skipped: ({ node: string } & Obstacle)[];
+}
+
+/** What keeps a bad node eligible. The ledger stores the code beside the sentence. */
+interface Obstacle {
+  code: "unknown-client" | "other-agent" | "not-ready" | "held" | "limit" | "last-of-pool";
+  reason: string;
 }
 
 const FAULTY_TIME_BEFORE_INELIGIBLE_MS = 120_000;
@@ -55,8 +62,6 @@ const HEALTHY_TIME_BEFORE_ELIGIBLE_MS = 300_000;
 const UNRESPONSIVE_BEFORE_ELIGIBLE_MS = 30_000;
 /** An ineligible node gives its place to a bad one after this time, so that two flapping nodes do not keep swapping. */
 const NOT_BAD_TIME_BEFORE_YIELDING_MS = 120_000;
-/** This text is data: the next leader, which can run another release, searches the ledger for it. Do not reword it. */
-const LEADER_STOPPED_REASON = "The placement leader stopped.";
 
 /** Returns how many nodes can be ineligible at once in a cluster of this size. */
 export function maxIneligibleNodes(nodeCount: number): number {
@@ -89,8 +94,8 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
   }
   for (const host of nodesToMakeIneligible(input)) {
     const client = verifiedClient(host, input);
-    if (typeof client === "string") {
-      skipped.push({ node: host.node, reason: client });
+    if ("code" in client) {
+      skipped.push({ node: host.node, ...client });
       continue;
     }
     const note: LedgerEntry = {
@@ -109,18 +114,18 @@ export function decideEligibility(input: EligibilityInput): EligibilityDecision 
     }
     const hold = input.held.get(client.id);
     if (hold !== undefined) {
-      skipped.push({ node: host.node, reason: hold });
+      skipped.push({ node: host.node, code: "held", reason: hold });
       continue;
     }
     const notes = nextNotes();
-    const reason = reasonToStayEligible(client, notes, input.listed, addLimit);
-    if (reason === undefined) {
+    const obstacle = reasonToStayEligible(client, notes, input.listed, addLimit);
+    if (obstacle === undefined) {
       transitions.set(note, note.isDryRun ? confirmIneligible(note) : { note, call: "disable" });
       continue;
     }
     // The bad node takes the place in a later round, when Nomad shows the other node as eligible.
     const yielding = entryToYield(client, notes, input, addLimit);
-    if (yielding === undefined) skipped.push({ node: host.node, reason });
+    if (yielding === undefined) skipped.push({ node: host.node, ...obstacle });
     else
       transitions.set(
         yielding,
@@ -145,10 +150,11 @@ function reasonToStayEligible(
   notes: readonly LedgerEntry[],
   listed: readonly ListedClient[],
   limit: number,
-): string | undefined {
+): Obstacle | undefined {
   if (notes.filter(({ phase }) => phase !== "operator").length >= limit)
-    return `At most ${limit} of the nodes can be ineligible.`;
-  return reasonPoolNeeds(client, notes, listed);
+    return { code: "limit", reason: `At most ${limit} of the nodes can be ineligible.` };
+  const reason = reasonPoolNeeds(client, notes, listed);
+  return reason === undefined ? undefined : { code: "last-of-pool", reason };
 }
 
 /**
@@ -184,7 +190,7 @@ function entryToYield(client: ListedClient, notes: readonly LedgerEntry[], input
  */
 interface EntryTransition {
   note?: LedgerEntry;
-  action?: Pick<LedgerAction, "what" | "reason">;
+  action?: Pick<LedgerAction, "what" | "reason" | "isHandOver">;
   call?: "disable" | "enable";
 }
 
@@ -199,12 +205,12 @@ function nextTransition(note: LedgerEntry, input: EligibilityInput, release: str
   }
   const takeover = reasonToLeaveToOperator(note, client);
   if (takeover !== undefined) return leaveToOperator(note, input, takeover);
-  if (note.phase === "enabling")
-    return client.isEligible ? { action: { what: "eligible", reason: note.reason } } : { note, call: "enable" };
-  if (note.phase === "ineligible")
-    return release === undefined
-      ? { note }
-      : { note: { ...note, phase: "enabling", atMs: nowMs, reason: release }, call: "enable" };
+  if (note.phase === "enabling") return client.isEligible ? confirmEligible(note) : { note, call: "enable" };
+  if (note.phase === "ineligible") {
+    if (release === undefined) return { note };
+    const why = { reason: release, ...(mode === "stopping" && { isHandOver: true }) };
+    return { note: { ...note, phase: "enabling", atMs: nowMs, ...why }, call: "enable" };
+  }
   if (!client.isEligible) return confirmIneligible(note);
   // Nomad does not show the requested change yet. The entry stays for as long as the request might still be in flight.
   const ageMs = Math.abs(nowMs - note.atMs);
@@ -236,6 +242,10 @@ function confirmIneligible(note: LedgerEntry): EntryTransition {
   return { note: { ...note, phase: "ineligible" }, action: { what: "ineligible", reason: note.reason } };
 }
 
+function confirmEligible({ reason, isHandOver }: LedgerEntry): EntryTransition {
+  return { action: { what: "eligible", reason, ...(isHandOver && { isHandOver }) } };
+}
+
 function leaveToOperator(note: LedgerEntry, { nowMs }: EligibilityInput, reason: string): EntryTransition {
   return { note: { ...note, phase: "operator", atMs: nowMs, reason }, action: { what: "left-to-operator", reason } };
 }
@@ -246,7 +256,7 @@ function reasonToMakeEligible(
   { mode, nodes, ledger, listed, clients }: EligibilityInput,
   isOverLimit: boolean,
 ): string | undefined {
-  if (mode === "stopping") return LEADER_STOPPED_REASON;
+  if (mode === "stopping") return HAND_OVER_SENTENCE;
   if (mode === "off" || (mode === "dry-run" && !note.isDryRun)) return `--nomad-eligibility is ${mode}.`;
   const host = nodes.get(note.node);
   if (isLongUnresponsive(host)) return "Its sidecar has stopped publishing measurements.";
@@ -285,8 +295,8 @@ function shouldMakeIneligible(
  * Returns true if the action has just made its node eligible, only because the placement leader shut down. Such a node need
  * not be bad for another two minutes.
  */
-export function isReleasedForHandOver({ reason, atMs }: LedgerAction, nowMs: number): boolean {
-  return reason === LEADER_STOPPED_REASON && nowMs - atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS;
+export function isReleasedForHandOver({ isHandOver, atMs }: LedgerAction, nowMs: number): boolean {
+  return isHandOver === true && nowMs - atMs < FAULTY_TIME_BEFORE_INELIGIBLE_MS;
 }
 
 /**
@@ -296,12 +306,16 @@ export function isReleasedForHandOver({ reason, atMs }: LedgerAction, nowMs: num
 function verifiedClient(
   { node, clientId }: { node: string; clientId: string },
   { clients, datacenter }: EligibilityInput,
-): NomadClient | string {
+): NomadClient | Obstacle {
   const client = clients.get(clientId);
-  if (client === undefined) return "The node reports a Nomad client ID that cannot be found in Nomad.";
+  if (client === undefined)
+    return { code: "unknown-client", reason: "The node reports a Nomad client ID that cannot be found in Nomad." };
   if (client.consulNode !== node || client.consulDatacenter !== datacenter)
-    return "The node reports a Nomad client that does not use this node's Consul agent.";
-  return client.isReady ? client : "Its Nomad client is not ready.";
+    return {
+      code: "other-agent",
+      reason: "The node reports a Nomad client that does not use this node's Consul agent.",
+    };
+  return client.isReady ? client : { code: "not-ready", reason: "Its Nomad client is not ready." };
 }
 
 /**

@@ -30,13 +30,14 @@ export interface MoveStep extends Partial<Pick<Ledger, "moves" | "lastFailure" |
 /** Says where a move's replacement is, and how the move has fared. It has no outcome if it was called off. */
 export interface MoveReport extends Pick<LedgerAction, "destination" | "outcome"> {
   move: AllocationMove;
-  /** A sentence about the destination. The history keeps the first one. */
-  landing?: string | undefined;
+  /** The destination's rank by the group's policy. */
+  rank?: number | undefined;
 }
 
 export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction {
-  const { atMs, node, allocationId, rankReason, namespace, jobId, group, goal } = move;
-  const [what, why] = rankReason === undefined ? ["moved", ""] : ["followed", ` ${rankReason}`];
+  const { atMs, node, allocationId, wasIneligible, rankReason, namespace, jobId, group, goal } = move;
+  const what = wasIneligible ? "moved" : "followed";
+  const reason = sentences(allocationText(move), rankReason);
   const fields = {
     namespace,
     jobId,
@@ -44,7 +45,7 @@ export function actionOf(move: AllocationMove, isDryRun: boolean): LedgerAction 
     ...omitUndefined({ goal }),
     ...(!isDryRun && { outcome: "moving" as const }),
   };
-  return { atMs, node, what, reason: allocationText(move) + why, isDryRun, allocationId, ...fields };
+  return { atMs, node, what, reason, isDryRun, allocationId, ...fields };
 }
 
 export type NamedAllocation = JobName & { group: string; allocationId: string };
@@ -54,30 +55,36 @@ export interface ClientStanding {
   rank?: number | undefined;
 }
 
-const LANDED = "The replacement landed on";
-
 /** An incident keeps only an action's sentences, and not its outcome. */
 const VERDICTS: Partial<Record<NonNullable<LedgerAction["outcome"]>, string>> = {
   missed: "The move did not help.",
   failed: "The replacement has failed.",
 };
 
-export function landingText({ node, rank }: ClientStanding): string {
-  return `${LANDED} ${node}${rank === undefined ? "" : `, which has rank ${rank}`}.`;
+function landingText({ destination, rank }: MoveReport): string | undefined {
+  const itsRank = rank === undefined ? "" : `, which has rank ${rank}`;
+  return destination && `The replacement landed on ${destination}${itsRank}.`;
 }
 
-/** Completes the actions that were recorded at the stops. An outcome is final, even if a failed replacement recovers. */
+function sentences(...all: (string | undefined)[]): string {
+  return all.filter(Boolean).join(" ");
+}
+
+/**
+ * Completes the actions that were recorded at the stops. An outcome is final, even if a failed replacement recovers.
+ * Sentences are only appended, because an incidents' writer of release 0.16 finds a move by the words that it has.
+ */
 export function withReports(ledger: Ledger, reports: readonly MoveReport[]): Ledger {
   const actions = ledger.actions.map((action) => {
     const report = reports.find(({ move }) => !action.isDryRun && move.allocationId === action.allocationId);
     if (report === undefined) return action;
-    const { move, landing } = report;
     const { destination, outcome } = (action.outcome ?? "moving") === "moving" ? report : action;
     // An action that release 0.14 stored lacks the fields of a move.
-    const { outcome: _, ...fields } = actionOf(move, false);
+    const { outcome: _, ...fields } = actionOf(report.move, false);
     const verdict = outcome === action.outcome ? undefined : VERDICTS[outcome ?? "moving"];
-    const reason = [action.reason, !action.reason.includes(LANDED) && landing, verdict].filter(Boolean).join(" ");
-    return { ...fields, reason, ...omitUndefined({ destination, outcome }) };
+    const { landedOn = report.destination, cause } = action;
+    const reason = sentences(action.reason, action.landedOn === undefined ? landingText(report) : undefined, verdict);
+    return { ...fields, reason, ...omitUndefined({ destination, outcome, landedOn, cause }) };
   });
   return { ...ledger, actions };
 }

@@ -21,14 +21,7 @@ import {
   replacementsOf,
   withShutdown,
 } from "./move-progress.js";
-import {
-  actionOf,
-  type ClientStanding,
-  landingText,
-  type MoveReport,
-  type MoveStep,
-  type NamedAllocation,
-} from "./move-step.js";
+import { actionOf, type ClientStanding, type MoveReport, type MoveStep, type NamedAllocation } from "./move-step.js";
 
 /** A move's replacement, with its job and all of that job's allocations. */
 export interface Placed {
@@ -112,8 +105,7 @@ export class MoveTracker {
     const move = { ...read, ...(progress === "stopped" && { isStopped: true }), ...(hasFailed && { hasFailed }) };
     const standing = placed && planner?.standingOf(placed);
     const destination = standing?.node ?? placed?.replacement.clientName;
-    const landing = destination && landingText({ ...standing, node: destination });
-    const report: MoveReport = { move, landing, ...omitUndefined({ destination }) };
+    const report: MoveReport = { move, rank: standing?.rank, ...omitUndefined({ destination }) };
     if (progress === "failed" || (progress === "over" && isAbandoned(move, clock.nowMs()))) report.outcome = "failed";
     else if (progress !== "over") report.outcome = "moving";
     else if (placed?.replacement.isLive === true) {

@@ -125,15 +125,17 @@ export class Failovers {
     if (jobs?.some(({ isPaused }) => isPaused)) failover.wasPaused = true;
 
     const isKnown = jobs !== undefined && policies.every(areRanksShown);
-    const isQuiet = isKnown && jobs.every(isAtRest);
+    const isQuiet = isKnown && jobs.every(hasStoppedMoving);
     const quietSinceMs = term.quietSinceMs.get(selector) ?? clock.monoMs();
     if (isQuiet) term.quietSinceMs.set(selector, quietSinceMs);
     else term.quietSinceMs.delete(selector);
     const hasAllFollowed = !failover.movers.some(isBehind);
     const hasEnded = isQuiet && clock.monoMs() - quietSinceMs >= QUIET_MS[hasAllFollowed ? "allFollowed" : "otherwise"];
     if (!hasEnded && (clock.nowMs() - sinceMs < MAX_OPEN_MS || !isSettled)) return failover;
-    const lines = (jobs ?? planner.jobs.names).length === 0 ? [] : isKnown ? outcomeLines(failover, jobs) : [UNKNOWN];
-    return withOutcome(failover, { atMs: clock.nowMs(), lines });
+    const atMs = clock.nowMs();
+    if ((jobs ?? planner.jobs.names).length === 0) return withOutcome(failover, { atMs, lines: [] });
+    if (!isKnown) return withOutcome(failover, { atMs, lines: [UNKNOWN], isUnknown: true });
+    return withOutcome(failover, { atMs, lines: outcomeLines(failover, jobs) });
   }
 
   /** Corrects the outcome if a job has followed since. The outcome's time changes when the moves end, which sends it again. */
@@ -146,10 +148,11 @@ export class Failovers {
     const jobs = await this.#readProgress(names, policies, term, signal);
     if (jobs === undefined || !policies.every(areRanksShown)) return before;
     const movers = moversAfter(before, jobs, clock.nowMs());
+    const hasTally = outcome.lines.length > 0 && outcome.isUnknown !== true;
+    if (hasTally && movers.filter(isBehind).length === behind.size) return before;
     const failover = { ...before, movers, unmoved: unmoved + before.movers.length - movers.length };
     const lines = outcomeLines(failover, jobs);
-    if (lines[0] === outcome.lines[0]) return before;
-    return withOutcome(failover, { atMs: jobs.every(isAtRest) ? clock.nowMs() : outcome.atMs, lines });
+    return withOutcome(failover, { atMs: jobs.every(hasStoppedMoving) ? clock.nowMs() : outcome.atMs, lines });
   }
 
   /** A new leader does not know the jobs at first. Later, a job that is missing has been stopped or has opted out. */
@@ -176,13 +179,13 @@ export class Failovers {
   }
 }
 
-function isAtRest({ state }: JobProgress): boolean {
+function hasStoppedMoving({ state }: JobProgress): boolean {
   return state === "placed" || state === "stuck";
 }
 
 /** The jobs stay in the entry only while it can need a correction. */
 function withOutcome(failover: Failover, outcome: NonNullable<Failover["outcome"]>): Failover {
-  const isFinal = !failover.movers.some(isBehind) && outcome.lines[0] !== UNKNOWN;
+  const isFinal = !failover.movers.some(isBehind) && outcome.isUnknown !== true;
   return { ...withNamesBehind(failover), ...(isFinal && { movers: [] }), outcome };
 }
 

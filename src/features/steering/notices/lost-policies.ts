@@ -8,10 +8,8 @@ import type { Clock } from "../../../runtime/clock.js";
 import { matchesPattern } from "../ranks/policies/ranked-names.js";
 import type { PolicyInventory } from "../ranks/rank-keeper.js";
 import { RANK_KEY_PREFIX, rankAttribute } from "../ranks/rank.js";
-import { MAX_ENTRIES, seenNow, type StoredNotices } from "./stored-notices.js";
+import { LOST_POLICY_SENTENCE, MAX_ENTRIES, seenNow, type StoredNotices } from "./stored-notices.js";
 
-const REASON =
-  "Consul KV no longer has this policy, but a job uses its old ranks. Store it again with `hypercore policy put FILE`.";
 const WAIT_MS = 60_000;
 /** A search reads every job, and ranks that no job uses can stay for ever. */
 const SEARCH_INTERVAL_MS = { used: 180_000, unused: 900_000 };
@@ -37,7 +35,7 @@ export class LostPolicies {
   /** Returns the entries of the lost policies. One ends when its policy is back, or when no job names it. */
   async review(frozen: Entries, signal: AbortSignal): Promise<Entries> {
     const { names, clock } = this.deps;
-    const before = new Map(frozen.filter(({ reason }) => reason === REASON).map((one) => [one.policy, one]));
+    const before = new Map(frozen.filter(({ isLost }) => isLost).map((one) => [one.policy, one]));
     const inventory = this.deps.inventory();
     if (inventory === undefined) return [...before.values()];
     // A client without a sidecar of this datacenter can have the ranks of another leader.
@@ -54,7 +52,12 @@ export class LostPolicies {
     return lost
       .filter(mayBeUsed)
       .slice(0, MAX_ENTRIES)
-      .map((policy) => ({ policy, reason: REASON, ...seenNow(before.get(policy), WAIT_MS, clock.nowMs()) }));
+      .map((policy) => ({
+        policy,
+        reason: LOST_POLICY_SENTENCE,
+        isLost: true,
+        ...seenNow(before.get(policy), WAIT_MS, clock.nowMs()),
+      }));
   }
 
   async #search(signal: AbortSignal): Promise<void> {

@@ -41,15 +41,25 @@ const replacementFields = {
 export type BlockedMove = RecordOf<typeof blockedFields>;
 const blockedFields = { ...allocationFields, reason: json.string, ...timingFields };
 
+/** A leader of release 0.16 stores this reason instead of `isLost`, and recognizes a lost policy by it. Do not reword it. */
+export const LOST_POLICY_SENTENCE =
+  "Consul KV no longer has this policy, but a job uses its old ranks. Store it again with `hypercore policy put FILE`.";
+
 const frozenFields = {
   policy: json.text,
   reason: json.string,
+  /** True if Consul has lost the policy (lost-policies.ts). */
+  isLost: json.optional(flag),
   /** The Unix time since which the reason has been a second primary. */
   secondPrimarySinceMs: json.optional(json.time),
   /** True once the status line should name the policy, which is before its message is due. */
   isShown: json.optional(flag),
   ...timingFields,
 };
+
+const frozenEntry = json.mapped(json.object(frozenFields), (one) =>
+  one.reason === LOST_POLICY_SENTENCE ? { ...one, isLost: true } : one,
+);
 
 /** `reason` names the clients that the stuck job holds, and the command that releases them. */
 const holdingFields = { namespace: json.text, jobId: json.text, reason: json.string, ...timingFields };
@@ -59,7 +69,7 @@ const noticesFields = {
   failedReplacements: json.arrayOrEmpty(json.object(replacementFields)),
   blockedMoves: json.arrayOrEmpty(json.object(blockedFields)),
   strandedJobs: json.arrayOrEmpty(json.object(blockedFields)),
-  frozenRanks: json.arrayOrEmpty(json.object(frozenFields)),
+  frozenRanks: json.arrayOrEmpty(frozenEntry),
   holdingJobs: json.arrayOrEmpty(json.object(holdingFields)),
   /** The policies whose ranks have been current at some time. */
   provenPolicies: json.arrayOrEmpty(json.text),

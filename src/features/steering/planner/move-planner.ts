@@ -405,6 +405,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       isStopped: false,
       ...(served && { served }),
       goal: goal.name,
+      ...(candidate.leaveMode && { wasIneligible: true }),
       ...omitUndefined({ rankReason: goal.why(candidate) }),
       ...(isSingle(candidate) && { isSingle: true }),
       ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),

@@ -398,10 +398,11 @@ describe("trackIncidents", () => {
     expect(night.pass(20).incidents[0]?.actions).toEqual(own);
   });
 
-  test("learns later that a move has failed", () => {
+  test("learns later that a move has failed, in whatever words", () => {
     const move = { atMs: at(120), node: "a", what: "moved", reason: "Allocation 1 of job api.", isDryRun: false };
     const night = new Night().pass(300, fault(["a"], 0));
-    for (const one of [move, { ...move, reason: `${move.reason} The replacement has failed.` }]) {
+    for (const reason of [move.reason, `${move.reason} The replacement has failed.`, "A move of api has failed."]) {
+      const one = { ...move, reason };
       night.rest.actions = [one];
       expect(night.pass(20, fault(["a"], 0)).incidents[0]?.actions).toEqual([one]);
     }

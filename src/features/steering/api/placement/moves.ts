@@ -5,7 +5,7 @@ import { isArchiveKey, isLedgerKey } from "../../../placement/leader/ledger-key.
 import { type PauseEvent, pauseEventsIn } from "../../../placement/leader/pause-history.js";
 import type { StoredDocument } from "../../../placement/stored-records.js";
 import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
-import { type Ledger, type LedgerAction, parseLedger } from "../../ledger.js";
+import { isMove, type Ledger, type LedgerAction, parseLedger } from "../../ledger.js";
 import { jobText } from "../../moves/move-step.js";
 import { goalNamed } from "../../planner/goals.js";
 import { withArchive } from "../../round/history.js";
@@ -21,14 +21,6 @@ const OUTCOME_WORDS: Readonly<Record<NonNullable<LedgerAction["outcome"]>, strin
   missed: "did not help",
   failed: "replacement failed",
 };
-
-/** In a history of release 0.14 or earlier, only these sentences have a move's job, reason and destination. */
-const STORED_SENTENCES =
-  /^Allocation \S+ of job (?<job>.+), group .+?\.(?: (?<reason>(?:Its|Too) .+?)\.)?(?: The replacement landed on (?<to>.+?)(?:, which has rank \d)?\.)?$/;
-
-function isMove({ what }: Pick<LedgerAction, "what">): boolean {
-  return what === "moved" || what === "followed";
-}
 
 export function isInMoveTable(action: Pick<LedgerAction, "what">): boolean {
   return isMove(action) || ["failover", "paused", "resumed"].includes(action.what);
@@ -61,17 +53,16 @@ function moveRow(
   labels: ReadonlyMap<string, string>,
   { hasLeader }: { hasLeader: boolean },
 ): PageMove {
-  const { atMs, node, what, namespace, jobId, group, goal, destination, outcome, isDryRun } = action;
-  const { job, reason, to } = STORED_SENTENCES.exec(action.reason)?.groups ?? {};
+  const { atMs, node, what, namespace, jobId, group, goal, cause, destination, landedOn, outcome, isDryRun } = action;
   const name = namespace && jobId && group ? { namespace, jobId, group } : undefined;
   // Only a leader records how a move has ended.
   const isKnown = outcome !== undefined && (hasLeader || outcome !== "moving");
   return {
     atMs,
-    label: name ? (labels.get(groupKey(name)) ?? jobText(name)) : (job ?? "unknown"),
+    label: name ? (labels.get(groupKey(name)) ?? jobText(name)) : "unknown",
     from: node,
-    to: destination ?? to,
-    reason: what === "moved" ? "network fault" : (goalNamed(goal)?.label ?? reason ?? "unknown"),
+    to: destination ?? landedOn,
+    reason: what === "moved" ? "network fault" : (goalNamed(goal)?.label ?? cause ?? "unknown"),
     outcome: isDryRun ? "dry run" : isKnown ? OUTCOME_WORDS[outcome] : "unknown",
     look: outcome === "failed" ? "bad" : outcome === "missed" ? "degraded" : undefined,
   };

@@ -1,5 +1,9 @@
 import type { GroupAllocation } from "../../../../../src/agents/nomad/steering/allocations.js";
-import { failoverLines, readFailovers } from "../../../../../src/features/placement/targets/stored-failovers.js";
+import {
+  failoverLines,
+  failoversKey,
+  readFailovers,
+} from "../../../../../src/features/placement/targets/stored-failovers.js";
 import { storedRecordsInConsul } from "../../../../../src/features/placement/stored-records.js";
 import { nomadReportOf } from "../../../../../src/features/steering/eligibility/nomad-status.js";
 import { ledgerKey } from "../../../../../src/features/placement/leader/ledger-key.js";
@@ -176,8 +180,9 @@ describe("Failovers with given places", () => {
       leads: () => "dc1",
       stillLeads: async () => true,
     });
-    /** Returns the stored failover after these further minutes. */
-    return async (minutes: number) => {
+    /** Returns the stored failover after these further minutes. `stored` first replaces it. */
+    return async (minutes: number, stored?: object) => {
+      if (stored) await consul.kvPut(failoversKey("dc1"), JSON.stringify({ failovers: [stored] }));
       await consul.kvPut(ledgerKey("dc1"), encodeLedger({ notes: [], actions: [], moves: world.moves ?? [] }));
       for (const endMs = clock.ms + minutes * MINUTE_MS; clock.ms < endMs; clock.ms += 20_000)
         await failovers.round(signal);
@@ -285,6 +290,29 @@ describe("Failovers with given places", () => {
     const last = await pass(2);
     expect(last).toMatchObject({ movers: [], outcome: { lines: ["2 of 2 jobs followed within 12 min."] } });
     expect(last?.outcome?.atMs).toBeGreaterThan(first!.atMs);
+  });
+
+  test("does not send an outcome again that another release has stored in other words", async () => {
+    const pass = await failOver({ jobs: { till: FAR } });
+    const first = await pass(10);
+    const reworded = { ...first, outcome: { atMs: first?.outcome?.atMs, lines: ["The only job is behind."] } };
+    expect(await pass(5, reworded)).toEqual(reworded);
+  });
+
+  test.each([
+    ["in other words", { lines: ["Nothing is known."], isUnknown: true }],
+    [
+      "of release 0.16",
+      { lines: ["The ranks are not up to date, so jobs may not have followed. `hypercore policy list` shows why."] },
+    ],
+  ])("corrects an unknown outcome %s, once the ranks are written", async (_, unknown) => {
+    const world: World = { jobs: { till: FAR }, areRanksShown: false };
+    const pass = await failOver(world);
+    const first = await pass(31);
+    world.areRanksShown = true;
+    const corrected = await pass(2, { ...first, outcome: { atMs: first?.outcome?.atMs, ...unknown } });
+    expect(corrected?.outcome?.lines).toEqual(behind(/^till did not/));
+    expect(await pass(5)).toEqual(corrected);
   });
 
   test("does not count a job whose move has failed, and keeps the names of those that are behind", async () => {

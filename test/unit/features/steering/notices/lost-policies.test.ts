@@ -1,6 +1,10 @@
 import { NomadError } from "../../../../../src/agents/nomad/api.js";
 import { LostPolicies, type LostPoliciesDeps } from "../../../../../src/features/steering/notices/lost-policies.js";
-import type { StoredNotices } from "../../../../../src/features/steering/notices/stored-notices.js";
+import {
+  noticesKey,
+  readNotices,
+  type StoredNotices,
+} from "../../../../../src/features/steering/notices/stored-notices.js";
 import { readWrittenPolicies } from "../../../../../src/features/steering/ranks/policies/written-policies.js";
 import { rankAttribute, rankKey } from "../../../../../src/features/steering/ranks/rank.js";
 import { policyNameKey } from "../../../../../src/policy/stored-policy.js";
@@ -42,7 +46,11 @@ function led(names = ["cost-optimized", "c*"], hosts: HostSpec[] = [{}, {}, {}])
     return entries.filter(({ isDue }) => isDue).map(({ policy }) => policy);
   };
   elect();
-  return { cluster, job, elect, dueAfter };
+  const store = async (entry: object) => {
+    await cluster.kv.kvPut(noticesKey("dc1"), JSON.stringify({ frozenRanks: [entry] }));
+    entries = (await readNotices(cluster.kv, "dc1")).notices.frozenRanks;
+  };
+  return { cluster, job, elect, dueAfter, store };
 }
 
 async function restored(names?: string[]) {
@@ -82,6 +90,23 @@ describe("LostPolicies", () => {
     job.isReadable = true;
     for (const index of cluster.hosts.keys()) cluster.change(index, { lacksSidecar: true });
     expect(await dueAfter(4)).toEqual([NAME]);
+  });
+
+  test.each([
+    ["in other words", { reason: "The policy is gone.", isLost: true }],
+    [
+      "of release 0.16",
+      {
+        reason:
+          "Consul KV no longer has this policy, but a job uses its old ranks. Store it again with `hypercore policy put FILE`.",
+      },
+    ],
+  ])("continues a report %s, so that it is not sent again", async (_, why) => {
+    const { job, elect, dueAfter, store } = await restored();
+    await store({ policy: NAME, sinceMs: 1, isDue: true, ...why });
+    job.isReadable = false;
+    elect();
+    expect(await dueAfter(1)).toEqual([NAME]);
   });
 
   test("ignores a listed name that means a shipped policy, or that has never had ranks", async () => {
