@@ -4,7 +4,8 @@ import { NOMAD_SINCE } from "../../../agents/nomad/admin/versions.js";
 import { LOSS_TEXT, matchesEntry, selectJob } from "../../../agents/nomad/steering/selection.js";
 import { listText } from "../../../base/text/figure-text.js";
 import type { RankedGroup, RankedJob } from "../../../features/steering/explain/ranked-job.js";
-import { placesText, reasonWords } from "../../../features/steering/explain/row/words.js";
+import { reasonLabel } from "../../../features/steering/explain/row/reasons.js";
+import { placesText } from "../../../features/steering/explain/row/words.js";
 import { pluralize } from "../../terminal/format-values.js";
 import type { Plan } from "../plan/plan.js";
 import { namespacesToRebalance } from "../plan/rights.js";
@@ -72,7 +73,7 @@ function moveLine(groups: readonly NamedGroup[]): string {
 function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
   const groups = all.filter(({ count = 0 }) => count > 1);
   const skipped = groups.flatMap(({ label, rebalancing }) =>
-    rebalancing.skipped ? { name: label, reason: reasonWords(rebalancing.skipped.code) } : [],
+    rebalancing.skipped ? { name: label, reason: reasonLabel(rebalancing.skipped.code) } : [],
   );
   // No name selects a policy's target.
   const example = groups.find(({ rebalancing: { skipped: reason } }) => reason && reason.code !== "policy-target");
@@ -82,7 +83,7 @@ function obstacleLines(all: readonly NamedGroup[]): (string | false)[] {
   const byTemplate = blocked.filter(({ code }) => TEMPLATE_OBSTACLES.includes(code));
   const others = blocked
     .filter((one) => !byTemplate.includes(one))
-    .map(({ name, code }) => ({ name, reason: reasonWords(code) }));
+    .map(({ name, code }) => ({ name, reason: reasonLabel(code) }));
   return [
     ...byReason(skipped).map(([reason, names]) => `Not selected (${reason}): ${names}.`),
     skipped.length > 0 &&

@@ -9,8 +9,9 @@ import type {
   GroupExplanation,
   JobExplanation,
 } from "../../../features/steering/explain/job-explanation.js";
+import { moveStateText } from "../../../features/steering/explain/row/reasons.js";
 import type { GroupRow } from "../../../features/steering/explain/row/row.js";
-import { BALANCE_WORDS, nearnessText, placesText, stateText } from "../../../features/steering/explain/row/words.js";
+import { BALANCE_WORDS, nearnessText, placesText } from "../../../features/steering/explain/row/words.js";
 import { placeTexts } from "../../../features/placement/targets/place-text.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -116,7 +117,7 @@ function rowLines({ places, balance, nearness, state }: GroupRow): string[] {
     places.length > 0 ? `Runs in   ${placesText(places)}` : [],
     balance ? `Balance   ${BALANCE_WORDS[balance]}` : [],
     nearness ? `Nearness  ${nearnessText(nearness)}` : [],
-    state ? `IBRL      ${stateText(state, Date.now())}` : [],
+    state ? `IBRL      ${moveStateText(state, Date.now())}` : [],
   ].flat();
 }
 

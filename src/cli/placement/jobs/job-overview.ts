@@ -5,6 +5,7 @@ import { someNames } from "../../../base/text/figure-text.js";
 import { selectionAdvice } from "../../../features/steering/explain/gathering.js";
 import { groupLabel, outdatedBlocksAdvice } from "../../../features/steering/explain/group-summary.js";
 import type { GroupExplanation, JobExplanation } from "../../../features/steering/explain/job-explanation.js";
+import { moveStateText, reasonLabel } from "../../../features/steering/explain/row/reasons.js";
 import { placesOf, urgencyOf, wouldGainFromMove } from "../../../features/steering/explain/row/row.js";
 import {
   BALANCE_WORDS,
@@ -12,8 +13,6 @@ import {
   isRemarkable,
   nearnessText,
   placesText,
-  reasonWords,
-  stateText,
 } from "../../../features/steering/explain/row/words.js";
 import { type Columns, layOutTable, type TableOptions } from "../../terminal/columns.js";
 import { printable } from "../../terminal/printable.js";
@@ -140,7 +139,7 @@ function stemOf(name: string): string | undefined {
 }
 
 function stateCell({ state, keyWarnings }: GroupExplanation): string | undefined {
-  const parts = [state ? stateText(state, Date.now()) : [], keyWarnings.map(({ summary }) => summary)].flat();
+  const parts = [state ? moveStateText(state, Date.now()) : [], keyWarnings.map(({ summary }) => summary)].flat();
   return parts.join("; ") || undefined;
 }
 
@@ -190,10 +189,10 @@ function remediesFor(group: GroupExplanation): Remedy[] {
   const add = (heading: string, text: string | null | undefined) => text && remedies.push({ heading, text });
   const { code = "", text } = state?.reason ?? {};
   if (state?.code === "blocked" ? code !== "ranks-mismatch" : LASTING_WAITS.includes(code))
-    add(reasonWords(code), text);
+    add(reasonLabel(code), text);
   const isLeftAlone = state === null || state.code === "not-selected";
   if (isLeftAlone && wouldGainFromMove(balance)) {
-    if (reasonToStayUneven) add(`uneven, ${reasonWords(reasonToStayUneven.code)}`, reasonToStayUneven.text);
+    if (reasonToStayUneven) add(`uneven, ${reasonLabel(reasonToStayUneven.code)}`, reasonToStayUneven.text);
     else if (group.rebalances === null) add("uneven", selectionAdvice("NAMESPACE/JOB"));
   }
   if (isLeftAlone && balance === "incomplete")
@@ -202,7 +201,7 @@ function remediesFor(group: GroupExplanation): Remedy[] {
   if (state?.code === "not-selected" && couldBeNearer) add("does not follow the ranks", group.reasonNotToFollow);
   if (reasonNotSteered !== null)
     add(
-      reasonWords("ranks-mismatch"),
+      reasonLabel("ranks-mismatch"),
       `${reasonNotSteered} \`hypercore cluster explain JOB\` prints the commands to fix that.`,
     );
   add("deployment", deploymentWait);

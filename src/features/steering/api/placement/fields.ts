@@ -1,6 +1,7 @@
 /** Declares the JSON of /page/placement. The browser imports this file too. */
 import type { PauseStatus } from "../../../../beacon/diagnosis/summary/pause-status.js";
 import type { GroupRow } from "../../explain/row/row.js";
+import type { LabelledState } from "../../explain/row/words.js";
 import type { Rank } from "../../ranks/rank.js";
 import type { RankStatus } from "../../ranks/rank-status.js";
 
@@ -23,8 +24,8 @@ export interface PagePlacement {
   picture: Picture;
 }
 
-/** A row of `cluster explain`, whose reason has the words of remedies.ts as its text. */
-export interface PageRow extends Omit<GroupRow, "places"> {
+/** A row of `cluster explain`, whose reason has its remedy as its text (remedies.ts). */
+export interface PageRow extends Omit<GroupRow, "places" | "state"> {
   /** The job's name, with its namespace and group where those are needed. */
   label: string;
   policy: string | null;
@@ -32,6 +33,7 @@ export interface PageRow extends Omit<GroupRow, "places"> {
   isUneven: boolean;
   /** Null if some allocations might run on a client without a sidecar. */
   places: GroupRow["places"] | null;
+  state: LabelledState | null;
 }
 
 /** A move of an allocation, or an event: a failover of a policy's target, a pause or its end. */

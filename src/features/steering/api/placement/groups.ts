@@ -109,7 +109,7 @@ function withUnknownCounts(row: PageRow): PageRow {
     ...row,
     places: null,
     nearness: nearness && { ...nearness, count: null },
-    state: state?.code === "idle" ? { code: "unknown" } : state,
+    state: state?.code === "idle" ? { ...state, code: "unknown" } : state,
   };
 }
 

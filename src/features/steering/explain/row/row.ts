@@ -38,7 +38,7 @@ export interface Nearness {
 }
 
 export interface Reason {
-  /** A code of moves/stay-reason.ts, or one that words.ts adds. */
+  /** A code of moves/stay-reason.ts, or one that reasons.ts adds. */
   code: string;
   /** Sentences with the details and the remedy. */
   text: string;

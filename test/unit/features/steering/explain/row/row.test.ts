@@ -5,7 +5,8 @@ import {
   placesOf,
   urgencyOf,
 } from "../../../../../../src/features/steering/explain/row/row.js";
-import { placesText, stateText } from "../../../../../../src/features/steering/explain/row/words.js";
+import { moveStateText } from "../../../../../../src/features/steering/explain/row/reasons.js";
+import { placesText } from "../../../../../../src/features/steering/explain/row/words.js";
 
 const NOON_MS = Date.UTC(2027, 0, 5, 12);
 const SELECTED: MoveFacts = { mode: "true", stays: [], isMoving: false, isPaused: false, balance: "even" };
@@ -43,7 +44,7 @@ describe("moveStateOf", () => {
     ["waits: no move planned", { balance: "crowded" }],
     ["moving", { isMoving: true, hold: DEPLOYING }],
   ])("says %j for %j", (words, facts) => {
-    expect(stateText(moveStateOf({ ...SELECTED, ...facts }), NOON_MS)).toBe(words);
+    expect(moveStateText(moveStateOf({ ...SELECTED, ...facts }), NOON_MS)).toBe(words);
   });
 });
 
