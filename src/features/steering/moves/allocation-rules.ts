@@ -2,6 +2,7 @@
 import type { GroupAllocation } from "../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../agents/nomad/steering/jobs.js";
 import { groupByKey } from "../../../base/group-by.js";
+import { compareNames } from "../../../base/text/natural-order.js";
 import { type HealthOf, isFailing, isUnknown, LEVEL } from "../health/health.js";
 import { lackOfStandIns, outageOf, primaryRole } from "./caller-rules.js";
 import { isMarkable } from "./marks/mark-rules.js";
@@ -49,7 +50,11 @@ export function reasonToStay(
   if (members.length !== group.count || others.length === members.length) return { code: "group-incomplete" };
   const counted = others.filter(({ clientId }) => !avoided.has(clientId));
   const needed = minHealthyOthers(group);
-  if (counted.length < needed) return { code: "too-few-healthy", needed };
+  // The group is complete and large enough, so only the avoided clients can cause this.
+  if (counted.length < needed) {
+    const nodes = others.filter((one) => !counted.includes(one)).map(({ clientName }) => clientName);
+    return { code: "too-few-healthy", needed, nodes: [...new Set(nodes)].sort(compareNames) };
+  }
   if (healthOf === undefined) return undefined;
   // Without siblings, the allocation itself must be healthy. That shows that its replacement's health can be read too.
   for (const one of others.length === 0 ? members : counted) {

@@ -195,11 +195,9 @@ const REASONS = {
       remedy: REPAIR_OTHERS,
     },
     "too-few-healthy": {
-      text: ({ needed }: { needed: number }) =>
-        needed === 1
-          ? "The group has no healthy allocation on another good node."
-          : `The group has fewer than ${needed} healthy allocations on other good nodes.`,
-      remedy: REPAIR_OTHERS,
+      label: "too few on good nodes",
+      text: tooFewOnGoodNodesText,
+      remedy: `Other allocations run on faulty or unresponsive nodes. Repair those nodes or their sidecars. ${SEE_DETAILS}`,
     },
     unhealthy: {
       label: "health",
@@ -488,6 +486,17 @@ export function failedCallText(call: { namespace: string; error: string; permiss
     `Run \`hypercore install --follow-namespace ${quoteForShell(namespace)}\`, and repeat the flag for each ` +
     "namespace that you have named before. If you run sidecars with --enable-placement instead, " +
     "add the permission to their Nomad ACL policy."
+  );
+}
+
+/** A node report of release 0.16 has no `nodes`. */
+function tooFewOnGoodNodesText({ needed, nodes = [] }: { needed: number; nodes?: readonly string[] }): string {
+  return (
+    `The group also runs on ${nodes.length === 0 ? "a node" : someNames(nodes)}, ` +
+    `which ${nodes.length > 1 ? "are faulty or have unresponsive sidecars" : "is faulty or has an unresponsive sidecar"}. ` +
+    "An allocation there does not count as healthy, even if its checks pass, " +
+    `and the move needs ${needed === 1 ? "another healthy allocation" : `${needed} other healthy allocations`}. ` +
+    "`hypercore cluster metrics` shows what is wrong."
   );
 }
 

@@ -10,6 +10,13 @@ describe("classOf", () => {
 
 describe("stayText", () => {
   test.each([
+    [{ needed: 2, nodes: ["a", "b"] }, /runs on a and b, which are faulty .* needs 2 other healthy allocations/],
+    [{ needed: 1 }, /runs on a node, which is faulty .* needs another healthy allocation/],
+  ])("words too-few-healthy with the stored details %j", (details, text) => {
+    expect(stayText({ code: "too-few-healthy", ...details }, 0)).toMatch(text);
+  });
+
+  test.each([
     { permission: "namespace:alloc-lifecycle", text: /lacks alloc-lifecycle there.*--follow-namespace shop/ },
     { permission: "node:read", text: /cannot move the allocation: refused$/ },
   ])("takes the missing $permission from the error's field", ({ permission, text }) => {

@@ -357,6 +357,23 @@ describe("StopGuard and what callers get", () => {
     },
   );
 
+  test.each(["unresponsive", "bad"] as const)(
+    "names the node as the cause if a sibling passes its checks on a node that is %s",
+    async (condition) => {
+      const made = cluster({ motive: "bad node", onNodes: [1, 4, 3] });
+      made.model.setNode(4, condition);
+      expect(await outcome(made)).toContain("too-few-healthy");
+      const stay = (await made.model.ledger()).following?.stays.find(({ allocationId }) => allocationId === "api-2");
+      expect(stay?.reason).toMatch(/^The group also runs on nomad-4, which is faulty or .* even if its checks pass/);
+    },
+  );
+
+  test("counts a sibling on a degraded node", async () => {
+    const made = cluster({ motive: "bad node" });
+    made.model.setNode(2, "unclear");
+    expect(await outcome(made)).toBe("moves");
+  });
+
   test.each([
     ["true", ["stop api-2"]],
     ["false", []],
