@@ -70,7 +70,9 @@ export function withoutClosedContainers(states: readonly ReachState[]): ReachSta
     const access = calledAccessOf(own, byPeer.get(own.node)?.map(({ state }) => state) ?? []);
     if (!own.portOffer?.containerPorts?.every((port) => access.get(port) === "closed")) return own;
     const { containerPorts: _, usesContainerPorts: __, ...offer } = own.portOffer;
-    return { ...own, portOffer: { ...offer, containersClosedSinceMs: NOW_MS - 240_000 } };
+    const failedBehindFirewall = access.get(offer.hostPort ?? 0) === "closed" || undefined;
+    const closed = omitUndefined({ containersClosedSinceMs: NOW_MS - 240_000, failedBehindFirewall });
+    return { ...own, portOffer: { ...offer, ...closed } };
   });
 }
 

@@ -76,11 +76,15 @@ export class Caller {
       Promise.all(targets.map(async (target) => (await this.#call(target, nowMs)) && stale.add(target.peer.node)));
 
     const due = this.#active().filter((target) => this.#isDue(target, nowMs));
+    const notOpen = due.filter((target) => !isOpen(target));
     await callAll(due);
     // If one port closes, the others may have closed with it. They must be reported together, or one client is blamed.
     const closing = due.filter(({ streak, result }) => streak?.count === 1 && result !== undefined);
     const kinds = new Set(closing.map(({ kind }) => kind));
-    await callAll(this.#active().filter((target) => kinds.has(target.kind) && !due.includes(target)));
+    // The same holds if a firewall opens: an outdated failure beside an open port would look like a fault.
+    const hasOpened = notOpen.some(isOpen);
+    const mayHaveChanged = ({ kind, streak }: Target) => kinds.has(kind) || (hasOpened && streak !== undefined);
+    await callAll(this.#active().filter((target) => mayHaveChanged(target) && !due.includes(target)));
     if (stale.size > 0) await this.deps.reread([...stale], signal);
   }
 

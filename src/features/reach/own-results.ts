@@ -4,6 +4,7 @@
  */
 import { join } from "node:path";
 import type { Logger } from "pino";
+import { trueOrAbsent } from "../../base/fields.js";
 import * as json from "../../base/json/json-fields.js";
 import { omitUndefined } from "../../base/omit-undefined.js";
 import { calledAccessOf } from "../../beacon/diagnosis/reach/access.js";
@@ -19,6 +20,7 @@ export const REACH_FILE = "reach.json";
 const memoryTable = json.object({
   reached: json.validItems(json.object({ address: json.text, port: json.integer(1, 65_535) })),
   containersClosedSinceMs: json.optional(json.time),
+  failedBehindFirewall: trueOrAbsent,
 });
 type Memory = ReturnType<typeof memoryTable.read>;
 
@@ -60,11 +62,11 @@ export class OwnResults {
   offer(): PortOffer | undefined {
     const offer = this.deps.ports.offer();
     if (offer === undefined) return undefined;
-    const { reached, containersClosedSinceMs } = this.#memory;
+    const { reached, ...closed } = this.#memory;
     const ports = portsOf(offer).filter((port) =>
       reached.some((one) => one.address === offer.address && one.port === port),
     );
-    return omitUndefined({ ...offer, reachedPorts: ports.length === 0 ? undefined : ports, containersClosedSinceMs });
+    return omitUndefined({ ...offer, ...closed, reachedPorts: ports.length === 0 ? undefined : ports });
   }
 
   /**
@@ -115,13 +117,16 @@ export class OwnResults {
       .filter((port) => kept.has(port))
       .map((port) => ({ address, port }));
 
-    let { containersClosedSinceMs } = before;
+    let { containersClosedSinceMs, failedBehindFirewall } = before;
     const ofContainers = containerPorts.map((port) => results.get(port));
-    if (ofContainers.includes("open")) containersClosedSinceMs = undefined;
-    else if (ofContainers.length > 0 && !ofContainers.includes(undefined))
+    const ofHost = hostPort === undefined ? undefined : results.get(hostPort);
+    if (ofContainers.includes("open")) containersClosedSinceMs = failedBehindFirewall = undefined;
+    else if (ofContainers.length > 0 && !ofContainers.includes(undefined)) {
       containersClosedSinceMs ??= Math.round(this.deps.clock.nowMs());
+      if (ofHost !== undefined) failedBehindFirewall = ofHost === "closed" || undefined;
+    }
 
-    this.#memory = omitUndefined({ reached, containersClosedSinceMs });
+    this.#memory = omitUndefined({ reached, containersClosedSinceMs, failedBehindFirewall });
     if (JSON.stringify(before) !== JSON.stringify(this.#memory)) this.#save();
   }
 

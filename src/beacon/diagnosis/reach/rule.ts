@@ -137,11 +137,13 @@ function failureOf(client: Client, kind: PortKind, like: Like): Failure | undefi
 /** The fault outlasts the client's last container. The client remembers a policy too, so the comparison is made again. */
 function rememberedSinceMs(client: Client, like: Like, nowMs: number): number | undefined {
   const { host, container } = client.calls;
-  const { containersClosedSinceMs: sinceMs } = client.offer;
+  const { containersClosedSinceMs: sinceMs, failedBehindFirewall } = client.offer;
   if (sinceMs === undefined || container.length >= MIN_WITNESSES || container.some(isReached)) return undefined;
   // The first result for a new container continues an old finding, but must not begin one.
   if (container.length > 0 && isRecent(sinceMs, nowMs)) return undefined;
   const isHostOpen = marginOf(host) > 0;
+  // The firewall that explained the failure is open now. Moves still wait until a container is reached.
+  if (failedBehindFirewall && isHostOpen) return undefined;
   // Its callers then miss the whole client, which is either the host port's finding or their group's policy.
   if (host.length > 0 && !isHostOpen && like.areOpen(client, "host") === true) return undefined;
   return (like.areOpen(client, "container") ?? isHostOpen) ? sinceMs : undefined;

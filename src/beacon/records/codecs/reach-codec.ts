@@ -48,6 +48,8 @@ const offerFields = {
    * container and a restart, and ends when a container there is reached.
    */
   containersClosedSinceMs: optional(time),
+  /** True if `hostPort` was closed too when the containers last failed. */
+  failedBehindFirewall: trueOrAbsent,
 };
 /** The ports on which a Nomad client asks its peers to call it. It can have none. */
 export interface PortOffer extends RecordOf<typeof offerFields> {}

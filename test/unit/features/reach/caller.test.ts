@@ -88,6 +88,17 @@ describe("Caller", () => {
     expect(results()).toMatchObject({ 25_002: "blocked", 25_003: "blocked" });
   });
 
+  test("reports ports that open together in the same round, although closed ones are called rarely", async () => {
+    const { run, results, answers, peers } = callerOf(peerAt(2));
+    for (const port of [20_002, 20_003, 25_003]) answers.set(port, { what: "blocked" });
+    await run(200);
+    peers.push(peerAt(3, { containerPorts: [25_003] }));
+    await run(60);
+    answers.clear();
+    while (results()[20_002] === "blocked") await run(10);
+    expect(results()).toEqual({ 20_002: "reached", 20_003: "reached", 25_003: "reached" });
+  });
+
   test.each([
     ["number", { hostPort: 21_000 }, 21_000],
     ["address", { address: "192.168.0.2" }, 20_002],

@@ -154,6 +154,16 @@ describe("OwnResults", () => {
     expect((await second.run(35))?.containersClosedSinceMs).toBeUndefined();
   });
 
+  test("remembers whether its own port was closed along with the last containers", async () => {
+    const { world, run, stateDir } = clientWith([web(1)]);
+    world.closed = [20_002, 25_001];
+    expect((await run(60))?.failedBehindFirewall).toBe(true);
+    expect((await clientWith([], stateDir).run(60))?.failedBehindFirewall).toBe(true);
+    Object.assign(world, { closed: [25_001], allocations: [] });
+    const offer = await run(5);
+    expect([offer?.containersClosedSinceMs, offer?.failedBehindFirewall]).toEqual([expect.any(Number), undefined]);
+  });
+
   test("does not call the containers closed if one of two is reached", async () => {
     const { world, run } = clientWith([web(1), web(2)]);
     world.closed = [25_001];

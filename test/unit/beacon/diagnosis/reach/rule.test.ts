@@ -124,6 +124,17 @@ describe.each([3, 4, 8])("workloadPortFindings with %i clients", (size) => {
     expect(summaryOf(states)).toEqual(["degraded forwarding node-1"]);
     expect(accessOf(states).get("node-1")).toMatchObject({ host: "open", containers: "closed" });
   });
+
+  test.each([
+    ["its firewall", allOf1],
+    ["every firewall", always],
+  ])("does not blame the forwarding of a client without containers once %s has opened", (_, blocks) => {
+    const [before] = withoutClosedContainers(calledStates({ size, blocks }));
+    const offerOf = (node: number) => (node === 1 ? { ...EMPTY, ...before?.portOffer } : {});
+    const states = calledStates({ size, offerOf });
+    expect(summaryOf(states)).toEqual([]);
+    expect(accessOf(states).get("node-1")).toMatchObject({ host: "open", containers: "closed" });
+  });
 });
 
 describe("workloadPortFindings while results arrive", () => {
