@@ -159,7 +159,9 @@ describe("OwnResults", () => {
     world.closed = [20_002, 25_001];
     expect((await run(60))?.failedBehindFirewall).toBe(true);
     expect((await clientWith([], stateDir).run(60))?.failedBehindFirewall).toBe(true);
-    Object.assign(world, { closed: [25_001], allocations: [] });
+    world.closed = [25_001];
+    await run(60);
+    world.allocations = [];
     const offer = await run(5);
     expect([offer?.containersClosedSinceMs, offer?.failedBehindFirewall]).toEqual([expect.any(Number), undefined]);
   });
