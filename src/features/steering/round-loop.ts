@@ -177,7 +177,7 @@ export class RoundLoop {
   /** Stores what the leader declines to do, so that every node can show it. */
   async #recordRefusals(round: Round, skipped: EligibilityOutcome["skipped"]): Promise<void> {
     const atMs = this.deps.clock.nowMs();
-    const staying = this.deps.planner.staysOnIneligibleNodes().map(({ ineligibleNode: node = "", ...stay }) => {
+    const staying = this.deps.planner.staysToRecord().map(({ node, ...stay }) => {
       const reason = stayText(stay.reason, atMs);
       this.#warnOnce(
         { node, job: stay.jobId, allocation: stay.allocationId, reason },

@@ -18,8 +18,8 @@ import { isTrusted, type NodeView } from "../../../beacon/trust/node-view.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
 import { LOAN_KEY } from "../ranks/loans/mark.js";
 import { isGood, RANK, type RankedClient, rankKey, sideKey } from "../ranks/rank.js";
+import { evictionModeOf } from "../planner/goals.js";
 import {
-  leaveModeOf,
   NO_POLICY,
   policiesOf,
   reasonNotToFollow,
@@ -289,7 +289,7 @@ function rebalancingOf(job: MovableJob, group: MovableGroup, obstacle: GroupObst
     isTurnedOff: isAsked && !hasMoveMode(group),
     ...omitUndefined({
       mode: rebalanceModeOf(group),
-      leavesIneligible: leaveModeOf(group) === "true" || undefined,
+      leavesIneligible: evictionModeOf(group) === "true" || undefined,
       skipped: reasonFor(selection),
       doubt: reasonFor(selection === "unmatched" ? group.doubt : undefined),
       obstacle: obstacle && stayText(obstacle, Date.now()),

@@ -5,7 +5,7 @@ import { parseLeaderReport, parseSelection } from "../../placement/leader/leader
 import { isLedgerKey } from "../../placement/leader/ledger-key.js";
 import { pauseStatusIn } from "../../placement/leader/pause.js";
 import type { StoredDocument } from "../../placement/stored-records.js";
-import { FAULTY, isRebalancing } from "../planner/goals.js";
+import { canEvict, isRebalancing } from "../planner/goals.js";
 import { pauseAfter } from "../planner/stay-rules.js";
 import { type Following, type Ledger, parseLedger } from "../ledger.js";
 import { stayText } from "../moves/stay-reason.js";
@@ -22,8 +22,7 @@ export function leaderStateOf(documents: readonly StoredDocument[], policies: re
   // A leader without ranks keeps only its reasons for rebalancing and for faulty nodes up to date.
   const isRanked = policies.some((policy) => statusOf(policy) !== undefined);
   const failingClients = policies.flatMap((policy) => statusOf(policy)?.failingClients ?? []);
-  const stays =
-    ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal) || goal === FAULTY.name) ?? [];
+  const stays = ledger?.following?.stays.filter(({ goal }) => isRanked || isRebalancing(goal) || canEvict(goal)) ?? [];
   const inputs = {
     stays: pauseStatusIn(documents, nowMs) === undefined ? stays.map((stay) => withoutPause(stay, nowMs)) : stays,
     moves: ledger?.moves ?? [],

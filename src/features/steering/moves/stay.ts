@@ -12,8 +12,6 @@ export interface Stay extends JobName {
   group: string;
   policy?: string | undefined;
   isOnFaultyNode?: boolean;
-  /** The name of the allocation's node, if it should leave that because IBRL has made it ineligible. */
-  ineligibleNode?: string | undefined;
   reason: StayReason;
 }
 

@@ -14,8 +14,8 @@ import { archiveKey } from "../../placement/leader/ledger-key.js";
 import { type Ledger, type LedgerAction, readLedger } from "../ledger.js";
 import { reasonTooSmall, tieToNode } from "../moves/allocation-rules.js";
 import { classOf } from "../moves/stay-reason.js";
-import { FAULTY } from "../planner/goals.js";
-import { followModeOf, hasAnyMode, leaveModeOf } from "../planner/jobs/movable-groups.js";
+import { canEvict, evictionModeOf, hasAnyMode } from "../planner/goals.js";
+import { followModeOf } from "../planner/jobs/movable-groups.js";
 import type { MovePlanner } from "../planner/move-planner.js";
 import { withArchive } from "../round/history.js";
 import { isReleasedForHandOver } from "../eligibility/eligibility-rules.js";
@@ -138,7 +138,7 @@ function unreportedSinceMs({ node, sinceMs, jobs }: NodeReport, { actions }: Led
 }
 
 function isMoveOff(node: string, action: LedgerAction): boolean {
-  return action.node === node && action.goal === FAULTY.name && !action.isDryRun;
+  return action.node === node && canEvict(action.goal) && !action.isDryRun;
 }
 
 function isEndOf({ node, sinceMs }: NodeReport, action: LedgerAction): boolean {
@@ -159,7 +159,7 @@ function whyNotPlanned(job: MovableJob, name: string): Pick<StayingJob, "stay" |
   const mayMove = hasAnyMode(group) || group.rebalanceMode !== undefined;
   const obstacle = mayMove ? (tieToNode(group) ?? reasonTooSmall(group)) : undefined;
   if (obstacle !== undefined) return { stay: obstacle };
-  const mode = leaveModeOf(group) ?? followModeOf(group);
+  const mode = evictionModeOf(group) ?? followModeOf(group);
   if (mode !== undefined) return mode === DRY_RUN ? { verdict: DRY_RUN } : { stay: { code: "queued" } };
   const hasOptedOut = group.leavesBadHosts === false || group.hasRebalanceKey || group.selection === "selected";
   return { verdict: hasOptedOut && group.selection !== "excepted" ? "opted-out" : group.selection };

@@ -11,7 +11,7 @@ import type { StayReason } from "../moves/stay-reason.js";
 import { MARK_TTL_MS } from "../ranks/failing-clients.js";
 import { RANK, type Rank, type RankedClient } from "../ranks/rank.js";
 import { type Candidate, layoutOf, type ObservedJob } from "./candidates.js";
-import { type Goal, goalNamed, measuresOf, type Tries } from "./goals.js";
+import { type Goal, goalNamed, goalOf, measuresOf, storedGoal, type Tries } from "./goals.js";
 import { isSingle, rankOf } from "./jobs/movable-groups.js";
 import { isGuarded } from "./jobs/rendered-blocks.js";
 import { countOn, type Layout, type Standing } from "./measures.js";
@@ -32,7 +32,7 @@ interface Review extends ObservedJob {
 
 /** By this time after a move, the ranks show the effect of the job's own traffic. */
 const LASTING_AFTER_MS = 1_800_000;
-/** Nomad repeats its choice until the clients' loads have changed. */
+/** The rest, or backoff, after a miss. Nomad repeats its choice until the clients' loads have changed. */
 const REST_MS = 3_600_000;
 /** A group rests for this long after its last allowed miss, and for twice as long after each further series of misses. */
 const LONG_REST_MS = 86_400_000;
@@ -53,8 +53,7 @@ export function withAttempt(move: NextMove): Attempt[] {
   const { allocation, group, client, policy, rank, goal } = candidate;
   const { namespace, jobId, version: jobVersion } = observed.job;
   const last = attemptOf(move, goal.tries);
-  const wasIneligible = candidate.leaveMode !== undefined;
-  const layout = layoutOf(allocation.group, observed, { ignoresPolicy: wasIneligible }) as Review["layout"];
+  const layout = layoutOf(allocation.group, observed, goal) as Review["layout"];
   const { shortOfGoal, choices } = chancesOf(client, { ...observed, goal, layout });
   const attempt: Attempt = {
     namespace,
@@ -62,12 +61,11 @@ export function withAttempt(move: NextMove): Attempt[] {
     jobVersion,
     group: allocation.group,
     rulesHash: group.rulesHash,
-    goal: goal.name,
+    ...storedGoal(goal),
     atMs: observed.nowMs,
     allocationId: allocation.id,
     clientId: client.id,
     rank,
-    ...(wasIneligible && { wasIneligible }),
     target: targets[0] ?? "",
     ...omitUndefined({ serviceId: observed.targetOf(policy)?.id, missedAtMs: last?.missedAtMs }),
     ...(last?.hasFailed && goal.urgency !== "urgent" && { hasFailed: true }),
@@ -84,7 +82,7 @@ export function withAttempt(move: NextMove): Attempt[] {
 /** Returns a function that says whether a move to a client improves the goal's measure, and worsens none above it. */
 function gainTest(from: Standing, goal: Goal, layout: Layout): (to: RankedClient) => boolean {
   const all = measuresOf(layout);
-  const measures = all.slice(0, all.findIndex((one) => one.goal === goal) + 1);
+  const measures = all.slice(0, all.findIndex((one) => one.goal.name === goal.name) + 1);
   return (to) => {
     // A replacement on a client with a borrowed rank does not show that the job's rules are against the move.
     if (goal.urgency === "urgent" && to.borrowedPolicies?.includes(layout.policy)) return true;
@@ -110,10 +108,8 @@ function originOf({ clientId, rank }: Attempt, { clients, layout }: Review): Sta
 
 /** Updates a record, and returns undefined if it says nothing about further moves. */
 export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt | undefined {
-  const [goal, layout] = [
-    goalNamed(attempt.goal),
-    layoutOf(attempt.group, observed, { ignoresPolicy: attempt.wasIneligible }),
-  ];
+  const goal = goalOf(attempt);
+  const layout = layoutOf(attempt.group, observed, goal);
   if (goal === undefined || layout?.group.rulesHash !== attempt.rulesHash) return undefined;
   const review = { ...observed, goal, layout };
   const poorClients = attempt.poorClients.filter(({ atMs }) => ageOf(atMs, observed.nowMs) < REST_MS);
@@ -123,10 +119,8 @@ export function reviewAttempt(attempt: Attempt, observed: ObservedJob): Attempt 
 
 /** Returns whether the move has reached its goal, or undefined while that is not known. */
 export function hasGained(attempt: Attempt, observed: ObservedJob): boolean | undefined {
-  const [goal, layout] = [
-    goalNamed(attempt.goal),
-    layoutOf(attempt.group, observed, { ignoresPolicy: attempt.wasIneligible }),
-  ];
+  const goal = goalOf(attempt);
+  const layout = layoutOf(attempt.group, observed, goal);
   const { result } = goal && layout ? judge(attempt, { ...observed, goal, layout }) : attempt;
   return result === "open" ? undefined : result === "gain";
 }

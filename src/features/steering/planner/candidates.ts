@@ -11,14 +11,15 @@ import {
   followModeOf,
   isConsidered,
   isSingle,
+  isTiedButRebalanced,
   NO_POLICY,
   policiesOf,
   type MovableAllocation,
-  rebalanceModeOf,
+  rankOf,
 } from "./jobs/movable-groups.js";
 import { alternatives, betterClients, type Reach, reachableClients } from "./reach.js";
-import { FAULTY, gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
-import { faultyClients, type Layout } from "./measures.js";
+import { evictionOf, gainOf, type Goal, type GoalMeasure, GOALS, measuresOf } from "./goals.js";
+import type { Layout } from "./measures.js";
 import { createRuleCheck, type JobLayout } from "./jobs/own-blocks.js";
 
 export interface ObservedJob extends JobLayout, Cluster {
@@ -50,15 +51,33 @@ interface Comparison extends ObservedJob {
   scope: Reach;
 }
 
-const NO_NODE_LEFT: Candidate["choice"] = {
-  stay: { code: "no-room", obstacles: ["all others are faulty, unresponsive or ineligible"] },
-};
+/** Returns the allocations of the groups that have opted in. */
+export function movableAllocations(
+  job: MovableJob,
+  allocations: readonly GroupAllocation[],
+  cluster: Cluster,
+): MovableAllocation[] {
+  const clientsById = new Map(cluster.clients.map((client) => [client.id, client]));
+  return allocations.flatMap((allocation): MovableAllocation | [] => {
+    const group = job.groups.get(allocation.group);
+    const client = clientsById.get(allocation.clientId);
+    if (!allocation.isLive || group === undefined || client === undefined) return [];
+    const eviction = evictionOf(group, client, cluster);
+    if (eviction) return { allocation, group, client, ...eviction.goal.standing };
+    if (!isConsidered(job, group) && !isTiedButRebalanced(job, group)) return [];
+    const [policy = NO_POLICY] = policiesOf(group);
+    const rank = rankOf(client, policy);
+    if (rank === undefined) return [];
+    const isOnFaultyNode = followModeOf(group) !== undefined && rank >= RANK.poor && cluster.avoided.has(client.id);
+    return { allocation, group, client, policy, rank, isOnFaultyNode };
+  });
+}
 
 /** Returns the job's candidates by goal. Within a goal, the largest gain comes first, and then the most crowded client. */
 export function candidatesOf(observed: ObservedJob, usable: readonly RankedClient[]): Candidate[] {
   const byGroup = groupByKey(observed.allMovable, ({ allocation }) => allocation.group);
   const candidates = [...byGroup].flatMap(([name, members]) => candidatesIn(name, members, observed, usable));
-  const orderOf = ({ goal }: Candidate) => GOALS.indexOf(goal);
+  const orderOf = ({ goal }: Candidate) => GOALS.findIndex(({ name }) => name === goal.name);
   return candidates
     .sort((a, b) => orderOf(a.candidate) - orderOf(b.candidate) || a.change - b.change || b.crowd - a.crowd)
     .map(({ candidate }) => candidate);
@@ -73,26 +92,23 @@ function candidatesIn(
   const { job, live, scopeOf } = observed;
   const layout = layoutOf(groupName, observed);
   if (layout === undefined) return [];
-  const { group, policy, used } = layout;
+  const { group, used } = layout;
   // An unknown client belongs to another Consul datacenter, whose leader would rebalance the group at the same time.
   const isWhole = used.length === live.filter((one) => one.group === groupName).length;
-  const followMode = isConsidered(job, group) ? followModeOf(group) : undefined;
-  const rebalanceMode = isWhole ? rebalanceModeOf(group) : undefined;
-  const measures = measuresOf(layout);
+  const mayMove = isConsidered(job, group);
+  const modeOf = (goal: Goal) =>
+    (goal.urgency === "rebalancing" ? isWhole : mayMove) ? goal.modeOf(group) : undefined;
+  const allMeasures = measuresOf(layout);
   const byClient = groupByKey(used, ({ id }) => id);
   const countOn = ({ id }: RankedClient) => byClient.get(id)?.length ?? 0;
   const shortfallsOf = (movable: MovableAllocation) => {
-    if (movable.leaveMode) {
-      const measure = { goal: FAULTY, ...faultyClients(layout) };
-      const choice = choose(movable, measure, usable, { ...observed, countOn, usable, scope: scopeOf(NO_POLICY) });
-      return [{ goal: FAULTY, isDryRun: movable.leaveMode === DRY_RUN, choice: choice ?? NO_NODE_LEFT, change: -1 }];
-    }
+    const eviction = evictionOf(group, movable.client, observed);
+    const measures = eviction ? measuresOf(layout, [eviction.goal]) : allMeasures;
     const gains = groupByKey(reachableClients(movable, job, usable), (to) => gainOf(measures, movable.client, to));
     return measures.flatMap((measure) => {
       const { goal } = measure;
-      const isRebalancing = goal.urgency === "rebalancing";
-      const mode = isRebalancing ? rebalanceMode : followMode;
-      const scope = { ...scopeOf(policy), ...(isRebalancing && { crossesUnasked: true }) };
+      const mode = eviction?.mode ?? modeOf(goal);
+      const scope = { ...scopeOf(movable.policy), ...(goal.urgency === "rebalancing" && { crossesUnasked: true }) };
       const gaining = gains.get(measure) ?? [];
       const choice = mode && choose(movable, measure, gaining, { ...observed, countOn, usable, scope });
       if (choice === undefined) return [];
@@ -116,14 +132,14 @@ function candidatesIn(
 export function layoutOf(
   groupName: string,
   { job, live, clients, avoided, valuesOf }: ObservedJob,
-  { ignoresPolicy = false } = {},
+  goal?: Goal,
 ): Layout<RankedClient> | undefined {
   const group = job.groups.get(groupName);
   const used = live
     .filter((one) => one.group === groupName)
     .flatMap(({ clientId }) => clients.find(({ id }) => id === clientId) ?? []);
-  const [policy = NO_POLICY] = group && !ignoresPolicy ? policiesOf(group) : [];
-  return group && { group, policy, used, avoided, valuesOf };
+  if (group === undefined) return undefined;
+  return { group, policy: goal?.standing?.policy ?? policiesOf(group)[0] ?? NO_POLICY, used, avoided, valuesOf };
 }
 
 /** Returns the targets among the clients that would bring a gain, or undefined if the goal is no concern of the allocation. */

@@ -53,8 +53,7 @@ export function provenAt({ sinceMonoMs, sinceMs, faults }: Health, { usualMs }: 
 export function reasonToWait(wait: Wait, targets: readonly string[], timing: Timing): StayReason | undefined {
   const { observed, waits, health, delays, monoMs } = timing;
   const { goal, policy } = wait.candidate;
-  // The node has been bad for two minutes before it became ineligible.
-  if (wait.candidate.leaveMode) return undefined;
+  if (goal.skipsWait) return undefined;
   if (goal.wait === "allocation") {
     const forMs = waitMs(wait.candidate, observed.targetOf(policy), delays);
     return monoMs - wait.sinceMonoMs >= forMs ? undefined : { code: "waiting", untilMs: wait.sinceMs + forMs };

@@ -72,6 +72,15 @@ export function faultyClients(layout: Layout): Measure {
   };
 }
 
+/** Every client that takes work is better than one that must be left. */
+export function anyOtherClient(): Measure {
+  return {
+    changeOf: () => -1,
+    isWorthAStop: () => true,
+    withoutTarget: () => ({ code: "no-room", obstacles: ["all others are faulty, unresponsive or ineligible"] }),
+  };
+}
+
 export function tooManyFar(layout: Layout): Measure | undefined {
   const { group, policy } = layout;
   if (!hasSideSpread(group)) return undefined;

@@ -20,24 +20,14 @@ import { omitUndefined } from "../../../base/omit-undefined.js";
 import { avoidedClients } from "../round/node-conditions.js";
 import type { Round } from "../round/round.js";
 import { hasGained, reviewAttempt, withAttempt } from "./attempts.js";
-import { type Candidate, candidatesOf, type ObservedJob } from "./candidates.js";
+import { type Candidate, candidatesOf, movableAllocations, type ObservedJob } from "./candidates.js";
 import { ClientHealth } from "./client-health.js";
 import { ClosedClients } from "./closed-clients.js";
 import { reviewRecord, withRecord } from "./dry-run.js";
-import { isOptional } from "./goals.js";
+import { hasAnyMode, isOptional, storedGoal } from "./goals.js";
 import { inOrderOfWorth, storedStay } from "./jobs/stored-stays.js";
 import { JobClients } from "./jobs/job-clients.js";
-import {
-  type Cluster,
-  followModeOf,
-  hasAnyMode,
-  isSingle,
-  movableAllocations,
-  nameOf,
-  NO_POLICY,
-  policiesOf,
-  type MovableAllocation,
-} from "./jobs/movable-groups.js";
+import { type Cluster, followModeOf, isSingle, nameOf, NO_POLICY, policiesOf } from "./jobs/movable-groups.js";
 import { MovableJobs, type MovableJobsDeps } from "./jobs/movable-jobs.js";
 import { mayHaveBetterClient, type Reach } from "./reach.js";
 import { ExcludedClients, type ExcludedClientsDeps } from "./rebalance/excluded-clients.js";
@@ -53,7 +43,7 @@ import {
   reasonInLimit,
   reasonToAwaitFirstMove,
 } from "./stay-rules.js";
-import { type Wait, Waits, type WaitsDeps } from "./waits.js";
+import { type StayOnNode, type Wait, Waits, type WaitsDeps } from "./waits.js";
 
 export interface MovePlannerDeps
   extends
@@ -148,13 +138,15 @@ export class MovePlanner implements MoveSearch, MoveJudge {
 
   /** Leaves out the groups in a dry run, which must cause neither a notice nor an alert. */
   stays(): Stay[] {
-    return this.#staysOf({ isDryRun: false });
+    return this.#staysOf(({ isDryRun }) => !isDryRun);
   }
 
-  /** Returns the allocations that cannot leave their ineligible nodes, also in a dry run. */
-  staysOnIneligibleNodes(): Stay[] {
-    const stays = [false, true].flatMap((isDryRun) => this.#staysOf({ isDryRun }));
-    return stays.filter(({ ineligibleNode, reason }) => ineligibleNode && !UNDER_WAY.has(reason.code));
+  /** Returns the allocations that cannot move and belong in the ledger's refusals, also in a dry run. */
+  staysToRecord(): StayOnNode[] {
+    const stays = [false, true].flatMap((isDryRun) =>
+      this.#staysOf((one) => one.isDryRun === isDryRun && one.goal.recordsStays === true),
+    );
+    return stays.filter(({ reason }) => !UNDER_WAY.has(reason.code));
   }
 
   /** The jobs that had opted in at the last search. */
@@ -253,9 +245,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
   }
 
   /**
-   * A job that follows the ranks or runs on an ineligible node needs its check, because its moves can be urgent. Any other
-   * job is skipped while it rests, or lacks only a place among the overlapping moves. It stays due, and so takes the next
-   * free place at once.
+   * A job that follows the ranks or runs on an ineligible node needs its check, because its moves can be urgent. Any
+   * other job is skipped while its checks are postponed, or while it lacks only a place among the overlapping moves. It
+   * stays due, and so takes the next free place at once.
    */
   #needsCheck(name: JobName, past: PastMoves): boolean {
     const job = this.#jobs.cached(name);
@@ -269,7 +261,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
 
   #followingAfter({ attempts, dryRuns }: Search): Following {
     const nowMs = this.deps.clock.nowMs();
-    const stays = [false, true].flatMap((isDryRun) => inOrderOfWorth(this.#staysOf({ isDryRun })));
+    const stays = [false, true].flatMap((isDryRun) =>
+      inOrderOfWorth(this.#staysOf((one) => one.isDryRun === isDryRun)),
+    );
     return {
       groupAttempts: attempts.toSorted((a, b) => a.misses - b.misses).slice(-MAX_ATTEMPTS),
       stays: stays.slice(0, MAX_STAYS).map((stay) => storedStay(stay, nowMs)),
@@ -277,8 +271,8 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     };
   }
 
-  #staysOf(mode: { isDryRun: boolean }): Stay[] {
-    return this.#jobs.names.flatMap((name) => this.#waits.stays(name, mode));
+  #staysOf(isIncluded: (candidate: Candidate) => boolean): StayOnNode[] {
+    return this.#jobs.names.flatMap((name) => this.#waits.stays(name, isIncluded));
   }
 
   #targetOf(policy: string) {
@@ -294,8 +288,9 @@ export class MovePlanner implements MoveSearch, MoveJudge {
     const check = await this.#readJob(name, search);
     const { observed } = check;
     const { usable } = search;
+    // Changing ranks cannot decide a wait that has no policy.
     const undecided = this.#waits.of(name).filter(({ candidate }) => {
-      if (candidate.goal.wait !== "allocation" || candidate.leaveMode) return false;
+      if (candidate.goal.wait !== "allocation" || candidate.policy === NO_POLICY) return false;
       const rankNow = search.clients.find(({ id }) => id === candidate.client.id)?.ranks.get(candidate.policy);
       const isLive = observed.live.some(({ id }) => id === candidate.allocation.id);
       return isLive && mayHaveBetterClient(candidate, rankNow, observed.job, usable, this.#scopeOf(candidate.policy));
@@ -404,8 +399,7 @@ export class MovePlanner implements MoveSearch, MoveJudge {
       atMs: this.deps.clock.nowMs(),
       isStopped: false,
       ...(served && { served }),
-      goal: goal.name,
-      ...(candidate.leaveMode && { wasIneligible: true }),
+      ...storedGoal(goal),
       ...omitUndefined({ rankReason: goal.why(candidate) }),
       ...(isSingle(candidate) && { isSingle: true }),
       ...(candidate.isOnFaultyNode && { isOffFaultyNode: true }),
@@ -430,13 +424,13 @@ function ineligibleClients({ mode, ledger, conditions }: Round): Cluster["inelig
 }
 
 function proposedStop(
-  { allocation, group, isOnFaultyNode, leaveMode }: MovableAllocation,
+  { allocation, group, isOnFaultyNode, goal }: Candidate,
   avoided: ReadonlySet<string>,
   { mayMark }: MovePlannerDeps["marker"],
 ): ProposedStop {
   // Other allocations on the same node may count as healthy. Otherwise, if two of three ran on a bad node, neither could
   // ever leave it.
   const otherAvoided = new Set([...avoided].filter((id) => id !== allocation.clientId));
-  const hasOwnKey = leaveMode === undefined || group.leavesBadHosts === true || group.hasRebalanceKey;
-  return { allocation, isOnFaultyNode, acceptsRisks: isOnFaultyNode && hasOwnKey, avoided: otherAvoided, mayMark };
+  const acceptsRisks = isOnFaultyNode && !goal.isOnlySelected?.(group);
+  return { allocation, isOnFaultyNode, acceptsRisks, avoided: otherAvoided, mayMark };
 }

@@ -46,6 +46,8 @@ export interface Wait extends Since {
   reason: StayReason;
 }
 
+export type StayOnNode = Stay & { node: string };
+
 /** After a longer pause, the time before it says nothing about the present ranks. */
 const MAX_PAUSE_MS = 900_000;
 
@@ -70,9 +72,9 @@ export class Waits {
    * Returns one reason for each allocation. If it waits for several goals, the most important reason that blocks a
    * move wins.
    */
-  stays(name: JobName, { isDryRun }: { isDryRun: boolean }): Stay[] {
-    const waits = this.of(name).filter(({ candidate }) => candidate.isDryRun === isDryRun);
-    const stays = waits.map(({ candidate, state, reason }): Stay => ({
+  stays(name: JobName, isIncluded: (candidate: Candidate) => boolean): StayOnNode[] {
+    const waits = this.of(name).filter(({ candidate }) => isIncluded(candidate));
+    const stays = waits.map(({ candidate, state, reason }): StayOnNode => ({
       namespace: name.namespace,
       jobId: name.jobId,
       allocationId: candidate.allocation.id,
@@ -80,7 +82,7 @@ export class Waits {
       group: candidate.allocation.group,
       policy: candidate.policy,
       isOnFaultyNode: candidate.isOnFaultyNode,
-      ineligibleNode: candidate.leaveMode && nameOf(candidate.client),
+      node: nameOf(candidate.client),
       reason: state.name === "counting" ? reason : { code: state.name },
     }));
     return groupBy(stays, ({ allocationId }) => allocationId).map(

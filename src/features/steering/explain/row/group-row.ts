@@ -1,7 +1,7 @@
 /** Makes a group's row from the job that was read and the leader's documents. It does no I/O. */
 import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
-import { FAULTY, isRebalancing } from "../../planner/goals.js";
+import { canEvict, isRebalancing } from "../../planner/goals.js";
 import type { GroupRanking } from "../allowed-nodes.js";
 import { failedMoveOf, type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
 import { type Copy, type JudgedNearness, judgeNearness, type NearnessInputs } from "./nearness.js";
@@ -117,5 +117,5 @@ function holdOnFaultyNode({ group }: GroupRanking, inputs: FollowingInputs): Rea
   const { isEligibilityOn, badClientIds = [], stays } = inputs;
   if (!isEligibilityOn || !group.rebalancing.leavesIneligible) return undefined;
   const isOnBadClient = group.copies.some(({ clientId }) => badClientIds.includes(clientId));
-  return isOnBadClient && stays.every(({ goal }) => goal !== FAULTY.name) ? STILL_ELIGIBLE : undefined;
+  return isOnBadClient && !stays.some(({ goal }) => canEvict(goal)) ? STILL_ELIGIBLE : undefined;
 }

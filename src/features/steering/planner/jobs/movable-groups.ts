@@ -1,4 +1,4 @@
-/** Decides which groups of a user's job may move, and lists their allocations. It does no I/O. */
+/** Decides which groups of a user's job may move. It does no I/O. */
 import type { GroupAllocation } from "../../../../agents/nomad/steering/allocations.js";
 import type { MovableGroup, MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { DRY_RUN, FOLLOW_META_KEY, type MoveMode } from "../../../../agents/nomad/steering/move-keys.js";
@@ -18,8 +18,6 @@ export interface MovableAllocation {
   rank: Rank;
   /** The node's network is bad. A node that only breaks a rule, such as a price limit, is not faulty. */
   isOnFaultyNode: boolean;
-  /** Present if the allocation should leave because IBRL has made its node ineligible. It then has no policy, and a poor rank. */
-  leaveMode?: MoveMode;
 }
 
 export interface Cluster {
@@ -56,20 +54,8 @@ export function rebalanceModeOf(group: MovableGroup): MoveMode | undefined {
   return group.count > 1 && (length === 1 || (length === 0 && isAsked(group))) ? group.rebalanceMode : undefined;
 }
 
-function isAsked({ hasRebalanceKey, selection }: MovableGroup): boolean {
+export function isAsked({ hasRebalanceKey, selection }: MovableGroup): boolean {
   return hasRebalanceKey || selection === "selected";
-}
-
-/**
- * Says whether the group leaves the nodes that IBRL has made ineligible. Rebalancing includes that, unless the group leaves
- * by its ranks.
- */
-export function leaveModeOf(group: MovableGroup): MoveMode | undefined {
-  const { leavesBadHosts, rebalanceMode, count, minHealthy } = group;
-  if (leavesBadHosts !== undefined) return leavesBadHosts ? "true" : undefined;
-  const leavesByRank = group.followsRanks || rebalanceMode === DRY_RUN ? followModeOf(group) : undefined;
-  // A group of one that has not accepted an outage would only cause a notice at each fault.
-  return isAsked(group) && !leavesByRank && (count > 1 || minHealthy === "0") ? rebalanceMode : undefined;
 }
 
 /** Returns what keeps the group from being rebalanced, whether or not it has opted in. */
@@ -96,40 +82,10 @@ export function isConsidered(job: MovableJob, group: MovableGroup): boolean {
 }
 
 /** Such a group never moves, but its owner learns why it stays uneven. */
-function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
+export function isTiedButRebalanced(job: MovableJob, group: MovableGroup): boolean {
   return job.isService && rebalanceModeOf(group) !== undefined && tieToNode(group) !== undefined;
-}
-
-/** Returns true if IBRL may move the group for any goal, if only in a dry run. */
-export function hasAnyMode(group: MovableGroup): boolean {
-  return (followModeOf(group) ?? rebalanceModeOf(group) ?? leaveModeOf(group)) !== undefined;
 }
 
 export function isSingle({ group }: MovableAllocation): boolean {
   return group.count === 1;
-}
-
-/** Returns the allocations of the groups that have opted in. */
-export function movableAllocations(
-  job: MovableJob,
-  allocations: readonly GroupAllocation[],
-  { clients, avoided, ineligible }: Cluster,
-): MovableAllocation[] {
-  const clientsById = new Map(clients.map((client) => [client.id, client]));
-  return allocations.flatMap((allocation): MovableAllocation | [] => {
-    const group = job.groups.get(allocation.group);
-    const client = clientsById.get(allocation.clientId);
-    if (!allocation.isLive || group === undefined || client === undefined) return [];
-    const [note, mode] = [ineligible.get(client.id), leaveModeOf(group)];
-    if (note && mode) {
-      const leaveMode = note.isDryRun ? DRY_RUN : mode;
-      return { allocation, group, client, policy: NO_POLICY, rank: RANK.poor, isOnFaultyNode: true, leaveMode };
-    }
-    if (!isConsidered(job, group) && !isTiedButRebalanced(job, group)) return [];
-    const [policy = NO_POLICY] = policiesOf(group);
-    const rank = rankOf(client, policy);
-    if (rank === undefined) return [];
-    const isOnFaultyNode = followModeOf(group) !== undefined && rank >= RANK.poor && avoided.has(client.id);
-    return { allocation, group, client, policy, rank, isOnFaultyNode };
-  });
 }

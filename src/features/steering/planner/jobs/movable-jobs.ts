@@ -7,7 +7,7 @@ import type { MovableJob } from "../../../../agents/nomad/steering/jobs.js";
 import { NO_SELECTION, type Selection, withSelection } from "../../../../agents/nomad/steering/selection.js";
 import type { Clock } from "../../../../runtime/clock.js";
 import { JOB_RECHECK_INTERVAL_MS, retainJobs } from "../../moves/job-turns.js";
-import { hasAnyMode } from "./movable-groups.js";
+import { hasAnyMode } from "../goals.js";
 
 export interface MovableJobsDeps {
   nomad: Pick<NomadSteering, "movableJobs" | "job">;
@@ -30,7 +30,7 @@ export class MovableJobs {
 
   constructor(private readonly deps: MovableJobsDeps) {}
 
-  /** A job that only leaves ineligible nodes is listed only while there is one, so that it costs nothing at rest. */
+  /** A job that only leaves ineligible nodes is listed only while there is one, so that it costs nothing otherwise. */
   async list(hasIneligibleNodes: boolean, signal: AbortSignal): Promise<readonly JobName[]> {
     const { nomad, clock } = this.deps;
     const selection = this.deps.selection?.() ?? NO_SELECTION;
