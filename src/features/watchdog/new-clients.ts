@@ -6,7 +6,13 @@ import { SIDECAR_JOB } from "../../beacon/diagnosis/summary/members.js";
 import { firstNamesOf, type NoticeKind, type SignedNotice } from "../../beacon/records/codecs/watchdog-codec.js";
 import { pinKey, pinsPrefix } from "../../beacon/records/consul-documents.js";
 import type { Clock } from "../../runtime/clock.js";
-import { type InstallScope, isNewObstacle, reasonIncapable, reasonOutOfScope } from "../placement/install/scope.js";
+import {
+  type InstallScope,
+  isNewObstacle,
+  obstacleOf,
+  reasonIncapable,
+  reasonOutOfScope,
+} from "../placement/install/scope.js";
 import { readStoredScope } from "../placement/install/stored-scope.js";
 import { type ClientLookup, QUERY_INTERVAL_MS, restAfterLookupMs, shortId } from "./client-lookup.js";
 
@@ -133,8 +139,8 @@ export class NewClients {
 function needsSidecar(client: ClientDetails, datacenter: string, scope: InstallScope): boolean {
   if (!client.isReady || !client.isEligible || client.consulDatacenter !== datacenter) return false;
   if (reasonOutOfScope(client, scope) !== undefined) return false;
-  const obstacle = reasonIncapable(client, datacenter, scope);
-  return obstacle === undefined || isNewObstacle(client, obstacle, scope);
+  const obstacle = obstacleOf(client, datacenter, scope);
+  return obstacle === undefined || isNewObstacle(client, obstacle.code, scope);
 }
 
 function noticeOf(kind: NoticeKind, waits: readonly Wait[]): SignedNotice[] {

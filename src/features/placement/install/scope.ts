@@ -2,8 +2,22 @@
 import type { ClientDetails } from "../../../agents/nomad/admin/clients.js";
 import { allowsDatacenter } from "../../../agents/nomad/steering/placement-rules.js";
 import * as json from "../../../base/json/json-fields.js";
+import { omitUndefined } from "../../../base/omit-undefined.js";
 
-const poolObstacle = json.object({ pool: json.string, reason: json.text });
+/** Releases up to 0.16 store only an obstacle's reason. These patterns give its code, and capture the code's detail. */
+const STORED_REASONS = {
+  "no-exec": /^lacks the driver exec$/,
+  "no-consul": /^has no Consul agent$/,
+  datacenter: /^is in the Consul datacenter (.+)$/,
+  architecture: /^needs a tarball for (.+)$/,
+  "no-volume-plugin": /^needs --url/,
+  "no-volume": /^lacks the host volume/,
+};
+
+const poolObstacle = json.mapped(
+  json.object({ pool: json.string, code: json.optional(json.text), reason: json.text }),
+  (known) => ({ ...known, ...omitUndefined({ code: known.code ?? codeOfStored(known.reason) }) }),
+);
 export type PoolObstacle = ReturnType<typeof poolObstacle.read>;
 
 /** The operator's choices that select clients. Reading drops all others, such as a download's URL. */
@@ -21,7 +35,6 @@ export const installScope = json.object({
 export type InstallScope = ReturnType<typeof installScope.read>;
 
 export const STATE_VOLUME = "hypercore-ibrl-state";
-/** This text is data, like the others that reasonIncapable() returns. Do not reword it. */
 export const LACKS_EXEC = "lacks the driver exec";
 const UPLOADED_ARCHITECTURES = ["amd64", "arm64"];
 
@@ -34,17 +47,34 @@ export function reasonOutOfScope(client: ClientDetails, scope: InstallScope, oth
   return undefined;
 }
 
-/** These texts are data: the install stores them in `knownObstacles`, and a reworded one would raise a notice. */
-export function reasonIncapable(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
-  if (!client.hasExecDriver) return LACKS_EXEC;
-  if (client.consulDatacenter === undefined) return "has no Consul agent";
-  if (client.consulDatacenter !== datacenter) return `is in the Consul datacenter ${client.consulDatacenter}`;
+export function reasonIncapable(client: ClientDetails, datacenter: string, scope: InstallScope) {
+  return obstacleOf(client, datacenter, scope)?.reason;
+}
+
+/** Says why the client cannot run a sidecar. A watchdog of release 0.16 compares the reasons, so do not reword them. */
+export function obstacleOf(client: ClientDetails, datacenter: string, { downloads, state }: InstallScope) {
+  const { consulDatacenter, architecture } = client;
+  if (!client.hasExecDriver) return { code: "no-exec", reason: LACKS_EXEC };
+  if (consulDatacenter === undefined) return { code: "no-consul", reason: "has no Consul agent" };
+  if (consulDatacenter !== datacenter)
+    return { code: `datacenter:${consulDatacenter}`, reason: `is in the Consul datacenter ${consulDatacenter}` };
   const isUploaded = downloads.length === 0;
-  const architectures = isUploaded ? UPLOADED_ARCHITECTURES : downloads.map(({ architecture }) => architecture);
-  if (!architectures.includes(client.architecture)) return `needs a tarball for ${client.architecture}`;
+  const architectures = isUploaded ? UPLOADED_ARCHITECTURES : downloads.map((one) => one.architecture);
+  if (!architectures.includes(architecture))
+    return { code: `architecture:${architecture}`, reason: `needs a tarball for ${architecture}` };
   if (client.hasVolumePlugin) return undefined;
-  if (isUploaded) return "needs --url, because an upload needs the dynamic host volumes of Nomad 1.10";
-  return state === "volume" && !client.volumes.has(STATE_VOLUME) ? `lacks the host volume ${STATE_VOLUME}` : undefined;
+  if (isUploaded)
+    return {
+      code: "no-volume-plugin",
+      reason: "needs --url, because an upload needs the dynamic host volumes of Nomad 1.10",
+    };
+  if (state !== "volume" || client.volumes.has(STATE_VOLUME)) return undefined;
+  return { code: "no-volume", reason: `lacks the host volume ${STATE_VOLUME}` };
+}
+
+function codeOfStored(reason: string): string | undefined {
+  const codeBy = ([code, pattern]: [string, RegExp]) => pattern.exec(reason)?.with(0, code).join(":");
+  return Object.entries(STORED_REASONS).map(codeBy).find(Boolean);
 }
 
 /**
@@ -57,20 +87,21 @@ export function obstaclesToAccept(
   earlier: readonly PoolObstacle[],
 ): PoolObstacle[] {
   const inScope = clients.filter((client) => reasonOutOfScope(client, scope) === undefined);
-  const knownObstacles = earlier.filter(({ pool, reason }) => {
+  const knownObstacles = earlier.filter(({ pool, code }) => {
     const members = inScope.filter((client) => client.pool === pool);
     const isScaledToZero = !members.some(({ isReady }) => isReady);
-    return isScaledToZero || members.some((client) => reasonIncapable(client, datacenter, scope) === reason);
+    const present = members.flatMap((client) => obstacleOf(client, datacenter, scope) ?? []);
+    return isScaledToZero || present.some((obstacle) => obstacle.code === code);
   });
   for (const client of inScope.filter(({ isReady }) => isReady)) {
-    const reason = reasonIncapable(client, datacenter, scope);
-    if (reason !== undefined && isNewObstacle(client, reason, { ...scope, knownObstacles }))
-      knownObstacles.push({ pool: client.pool, reason });
+    const obstacle = obstacleOf(client, datacenter, scope);
+    if (obstacle !== undefined && isNewObstacle(client, obstacle.code, { ...scope, knownObstacles }))
+      knownObstacles.push({ pool: client.pool, ...obstacle });
   }
   return knownObstacles;
 }
 
 /** Returns false for a scope without the list, whose plan may have named any obstacle. */
-export function isNewObstacle({ pool }: ClientDetails, reason: string, { knownObstacles }: InstallScope): boolean {
-  return knownObstacles?.every((known) => known.pool !== pool || known.reason !== reason) ?? false;
+export function isNewObstacle({ pool }: ClientDetails, code: string, { knownObstacles }: InstallScope): boolean {
+  return knownObstacles?.every((known) => known.pool !== pool || known.code !== code) ?? false;
 }

@@ -26,11 +26,14 @@ describe("tellStatusLine", () => {
     expect(await stored()).toEqual([]);
 
     const windows = ["w1", "w2"].map((name) => client(name, { pool: "windows", hasExecDriver: false }));
-    const lacksExec = { pool: "windows", reason: "lacks the driver exec" };
+    const lacksExec = { pool: "windows", code: "no-exec", reason: "lacks the driver exec" };
     await install(windows, false);
     expect(await stored()).toEqual([lacksExec]);
     const text = await install([client("arm", { architecture: "arm64" })]);
-    expect(await stored()).toEqual([lacksExec, { pool: "default", reason: "needs a tarball for arm64" }]);
+    expect(await stored()).toEqual([
+      lacksExec,
+      { pool: "default", code: "architecture:arm64", reason: "needs a tarball for arm64" },
+    ]);
     expect(text).toContain("will not warn about a client in the node pool windows that lacks the driver exec.");
     expect(text).toContain("will not warn about a client in the node pool default that needs a tarball for arm64.");
   });

@@ -1,5 +1,10 @@
 import type { ClientDetails } from "../../../../../src/agents/nomad/admin/clients.js";
-import { type InstallScope, reasonIncapable } from "../../../../../src/features/placement/install/scope.js";
+import {
+  installScope,
+  type InstallScope,
+  isNewObstacle,
+  obstacleOf,
+} from "../../../../../src/features/placement/install/scope.js";
 
 const CAPABLE = {
   hasExecDriver: true,
@@ -10,8 +15,8 @@ const CAPABLE = {
 } as unknown as ClientDetails;
 const SCOPE: InstallScope = { datacenters: ["*"], pool: "all", excluded: [], state: "volume", downloads: [] };
 
-describe("reasonIncapable", () => {
-  // Released installs have stored these literals. Do not update them with a rewording.
+describe("obstacleOf", () => {
+  // Released installs have stored these literals, and a watchdog of release 0.16 compares them. Do not update them with a rewording.
   test.each<[string, Partial<ClientDetails>, Partial<InstallScope>]>([
     ["lacks the driver exec", { hasExecDriver: false }, {}],
     ["has no Consul agent", { consulDatacenter: undefined }, {}],
@@ -23,7 +28,13 @@ describe("reasonIncapable", () => {
       { hasVolumePlugin: false },
       { downloads: [{ architecture: "amd64" }] },
     ],
-  ])('returns the stored text "%s" word for word', (text, client, scope) => {
-    expect(reasonIncapable({ ...CAPABLE, ...client }, "dc1", { ...SCOPE, ...scope })).toBe(text);
+  ])('returns the stored text "%s" word for word, which is known by its code', (text, change, scope) => {
+    const client = { ...CAPABLE, pool: "edge", ...change };
+    const { code = "", reason } = obstacleOf(client, "dc1", { ...SCOPE, ...scope }) ?? {};
+    expect(reason).toBe(text);
+    const isNewAfter = (known: object) =>
+      isNewObstacle(client, code, installScope.read({ ...SCOPE, knownObstacles: [{ pool: "edge", ...known }] }));
+    const stored = [{ reason }, { code, reason: "has other words" }, { code: "other", reason }];
+    expect(stored.map(isNewAfter)).toEqual([false, false, true]);
   });
 });
