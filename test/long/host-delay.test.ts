@@ -28,12 +28,12 @@ async function update(...some: Host[]): Promise<void> {
   }
 }
 
-/** Waits until all links are good, and this many have exact times. */
-function expectExactLinks(count: number): Promise<void> {
+/** Waits until all links are good, and have exact times. */
+function expectExactLinks(): Promise<void> {
   return eventually(async () => {
     const { verdict, links } = await pageOf(hosts[0]);
     expect(verdict).toMatchObject({ level: "good", measured: 6 });
-    expect(links.filter(({ isExact }) => isExact)).toHaveLength(count);
+    expect(links.filter(({ isExact }) => isExact)).toHaveLength(6);
   }, WITHIN);
 }
 
@@ -63,14 +63,14 @@ async function tagsOf(host: Host): Promise<string[]> {
 
 afterAll(() => lab?.end(), 60_000);
 
-step("both releases accept each other's records, and only the links between updated hosts are exact", async () => {
+step("both releases accept each other's records, and all links are exact", async () => {
   const folder = testRunFolder();
   const released = await builtRelease(folder, LAST_RELEASE);
   lab = await Lab.start(4, { folder, before: (host) => (host.project = released) });
   hosts = [...lab.hosts] as typeof hosts;
   await eventually(async () => expect((await pageOf(hosts[3])).verdict.measured).toBe(6), WITHIN);
   await update(hosts[0], hosts[1]);
-  await expectExactLinks(1);
+  await expectExactLinks();
   await eventually(async () => {
     const { links, verdict } = await linksOn(hosts[3]);
     expect(verdict.level).toBe("good");
@@ -78,9 +78,9 @@ step("both releases accept each other's records, and only the links between upda
   }, WITHIN);
 });
 
-step("the rest of the update makes all links exact, and has opened no delay", async () => {
+step("the rest of the update keeps all links exact, and has opened no delay", async () => {
   await update(hosts[2], hosts[3]);
-  await expectExactLinks(6);
+  await expectExactLinks();
   const { ended } = (await pageOf(hosts[0])).verdict;
   expect(ended.filter(({ finding }) => finding.kind === "slow" || finding.kind === "late-tail")).toEqual([]);
 });
@@ -109,7 +109,7 @@ step("a sidecar that runs 40 % of the time shows its true latency, one finding, 
     expect(instances.map(({ node }) => node === two.name)).toEqual([false, false, true]);
   });
   await eventually(async () => expect(await tagsOf(two)).toContain("network-good"), WITHIN);
-  await expectExactLinks(6);
+  await expectExactLinks();
 });
 
 step("a rise of a millisecond is not called usual, and stays green", async () => {

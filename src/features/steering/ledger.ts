@@ -252,7 +252,7 @@ export interface Ledger {
   lastFailure?: Failure | undefined;
   /** The same after an optional move. */
   lastOptionalFailure?: Failure | undefined;
-  /** The oldest comes first. A leader of release 0.15 drops this field and the next. */
+  /** The oldest comes first. */
   repairs?: readonly Repair[] | undefined;
   /** The replacement of an optional move last became healthy at this time. */
   optionalServedAtMs?: number | undefined;
@@ -274,7 +274,7 @@ const LEDGER_VERSION = 1;
 const storedLedger = object({
   version: checked(String(LEDGER_VERSION), (version) => version === LEDGER_VERSION),
   notes: arrayOrEmpty(decoded(entryFields, decodeHandOver)),
-  // Each phase has a field of its own, which is what leaders of release 0.15 read.
+  // Each phase has a field of its own, which is what leaders of release 0.16 read.
   marked: arrayOrEmpty(moveIn("marked")),
   move: optional(moveIn("stopping")),
   replacing: arrayOrEmpty(moveIn("replacing")),

@@ -53,7 +53,7 @@ describe("the ledger's moves", () => {
     ]);
   });
 
-  test("are written to the same fields, so that a leader of that release can finish them", () => {
+  test("are written to the same fields, so that a leader of release 0.16 can finish them", () => {
     expect(JSON.parse(encodeLedger(ledger))).toMatchObject(stored);
   });
 });
