@@ -171,6 +171,7 @@ export class RankedCluster {
         return this.dnsAnswer;
       },
       leads: () => "dc1",
+      term: () => 1,
       stillLeads: async () => this.holdsLock,
       onRound: () => {},
       clock,

@@ -42,6 +42,10 @@ test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in runs %i, 
     expect((await playScenario(withMarks(generate(seed)))).violations).toEqual([]);
 });
 
+test("two controllers: a leader that was frozen during a failover and its return reports the return", async () => {
+  expect((await playScenario(withMarks(generateScenario(1_697_035)))).violations).toEqual([]);
+});
+
 test.each(SEEDS.slice(0, 30))("two controllers: all properties hold in run %i, with pinned groups", async (seed) => {
   expect((await playScenario(generatePinned(seed))).violations).toEqual([]);
 });

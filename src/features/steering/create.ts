@@ -69,6 +69,7 @@ export function createSteering(core: Core, placement: Placement, availability: R
     },
     cache: view.cache,
     leads,
+    term: () => election.term,
     stillLeads,
     onRound: consulHealth.health("nomad ranks").onResult,
     clock,

@@ -62,6 +62,8 @@ export interface RankKeeperDeps {
   resolve?: Resolve;
   /** Returns the datacenter if this sidecar was the placement leader at the last check, otherwise undefined. */
   leads: () => string | undefined;
+  /** The election's term, which changes each time that this sidecar wins the lock. */
+  term: () => number | undefined;
   /** Asks Consul whether this sidecar still holds the leader lock. */
   stillLeads: (signal: AbortSignal) => Promise<boolean>;
   /** The keeper calls this after each round, with the error if the round failed and otherwise with undefined. */
@@ -73,6 +75,7 @@ export interface RankKeeperDeps {
 
 /** A term is this sidecar's time as the leader. It is idle if there is nothing to write or to remove. */
 interface Term {
+  number: number | undefined;
   /** The leader has ranked by these policies since the monotonic time `namesSinceMs`. */
   names: readonly string[];
   namesSinceMs: number;
@@ -186,9 +189,12 @@ export class RankKeeper {
 
   async #runRound(signal: AbortSignal): Promise<void> {
     const { leads, clock, consul, stillLeads } = this.deps;
-    const datacenter = leads();
+    const [datacenter, number] = [leads(), this.deps.term()];
     if (datacenter === undefined) return this.#endTerm();
+    // A frozen process can lose and regain the lock between two rounds, while another leader sees the target move.
+    if (this.#term !== undefined && this.#term.number !== number) await this.#endTerm();
     this.#term ??= {
+      number,
       names: [],
       namesSinceMs: clock.monoMs(),
       history: new TargetHistory({ dns: this.#dns, ...this.deps }),
