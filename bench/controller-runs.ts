@@ -80,6 +80,7 @@ await runBench(FLAGS, async ({ first, runs: count, marks, ...kinds }, signal) =>
         value: runs.filter(({ violations }) => violations.some((one) => one.property === property)).length,
       })),
       { figure: "outcomes of failovers", value: sum(runs.map(({ outcomes }) => outcomes)) },
+      { figure: "outcomes with a count", value: sum(runs.map(({ countedOutcomes }) => countedOutcomes)) },
       { figure: "loans", value: sum(runs.map(({ loans }) => loans)) },
       { figure: "marks", value: sum(runs.map((run) => run.marks.added)) },
       { figure: "marks that an agent removed", value: sum(runs.map((run) => run.marks.removedByAgents)) },

@@ -1028,7 +1028,7 @@ describe("web UI, tab Placement", () => {
     const move = { ...actionOf(firstMove(api), false), atMs, goal: "near", destination: "node-4" };
     const moved = { from: "rds-orders", node: "rds-orders", fromZone: "zone-a", toZone: "zone-b", place: "in zone-b" };
     const times = { sinceMs: atMs - 1, movedAtMs: atMs - 1, count: 1 };
-    const outcome = { atMs, lines: ["1 of 2 jobs followed within 2 min."] };
+    const outcome = { atMs, lines: ["1 of 2 jobs followed within 2 min."], near: { count: 2, total: 6 } };
     const behind = { count: 1, first: ["shop/cart"] };
     const failovers = [{ selector: "orders", policies: [], movers: [], ...moved, ...times, behind, outcome }];
     const ledger = { actions: [{ ...move, outcome: "done" as const }] };
@@ -1038,7 +1038,7 @@ describe("web UI, tab Placement", () => {
       await page.getByText(/^Without a leader/).waitFor();
       expect(await page.locator(".moves tbody tr").allInnerTexts()).toEqual([
         expect.stringMatching(/^\d{4}-\d\d-\d\d 23:59:00\sapi\snode-1\snode-4\s.*done$/),
-        expect.stringMatching(/\sorders\szone-a\szone-b\sfailover\s.* shop\/cart did not follow\.$/),
+        expect.stringMatching(/\sorders\szone-a\szone-b\sfailover\s.* 2 of 6 near\. shop\/cart did not follow\.$/),
       ]);
       await page.setViewportSize({ width: 1_280, height: 1_400 });
       await savePicture(page, "placement-no-leader");

@@ -266,7 +266,8 @@ independentCase("one message tells how the jobs followed Patroni, and none blame
   const primary = lab.node(DATABASE_HOSTS[second]).name;
   expect(aboutPatroni()).toEqual([
     expect.stringMatching(
-      `postgres. has moved from \\S+, and is now on ${primary}.* 2 of 2 jobs followed within \\d min`,
+      `postgres. has moved from \\S+, and is now on ${primary}.* 2 of 2 jobs followed within \\d min` +
+        ".* Allocations: [3-5] of 5 near",
     ),
   ]);
   expect(lab.messages().filter((text) => /node-[67]/.test(text))).toEqual([]);

@@ -49,6 +49,7 @@ export async function playScenario(scenario: Scenario) {
       stops: judge.stops.length,
       failedMoves: judge.stops.filter((stop) => failureTimeOf(stop) !== undefined).length,
       outcomes: judge.outcomes.checked,
+      countedOutcomes: judge.outcomes.counted,
       marks: world.marks.counts,
       loans: loans?.borrowers.size ?? 0,
       crossings: judge.sides?.crossings.map(({ isOutward, isWasted }) => ({ isOutward, isWasted })) ?? [],

@@ -95,6 +95,11 @@ export class World {
     return [...hosts.keys()].filter((other) => hosts[other]?.zone === hosts[node]?.zone);
   }
 
+  /** Returns false for a dead node, and for one whose sidecar publishes nothing. */
+  hasSidecar(node: number): boolean {
+    return this.#network.hosts[node]?.lacksSidecar !== true;
+  }
+
   /** Returns the node of the controller that holds the lock. */
   get leader(): number | undefined {
     const agent = this.consul.lockHolder(leaderLockKey("dc1"));

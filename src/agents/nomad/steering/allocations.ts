@@ -17,6 +17,8 @@ const groupAllocation = json.object({
   status: json.at("ClientStatus", json.text),
   shouldRun: json.at("DesiredStatus", json.equals("run")),
   shouldMigrate: json.at("DesiredTransition.Migrate", flag),
+  /** True until the deployment is promoted. */
+  isCanary: json.at("DeploymentStatus.Canary", json.lenient(json.boolean)),
   ...allocationHealthFields,
 });
 

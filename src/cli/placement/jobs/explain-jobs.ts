@@ -8,6 +8,7 @@ import { explainJob, type JobExplanation } from "../../../features/steering/expl
 import type { StoredDocument } from "../../../features/placement/stored-records.js";
 import { leaderStateOf } from "../../../features/steering/explain/leader-state.js";
 import type { RankedJob } from "../../../features/steering/explain/ranked-job.js";
+import { nearClientsByPolicy } from "../../../features/steering/explain/row/nearness.js";
 import { NamedPolicies } from "../../../features/steering/ranks/policies/named-policies.js";
 import { decideForRanks, sitesOf } from "../../../features/steering/ranks/standings.js";
 import { badClientIds } from "../../../features/steering/round/node-conditions.js";
@@ -80,7 +81,8 @@ export async function explainJobs(
   const warned = withLossyZones(nodesWithWarnings(nodes, nowMs), sites.lossyBoundaries, nodes, clients);
   const faults = { warned, badClientIds: badClientIds({ nodes, nowMs }) };
   const inputs = { ...fromLeader, ...faults, nodes, sites, decisions, incomparable, readsConsul, sourceArguments };
-  return { jobs: jobs.map((job) => explainJob(job, inputs)), warnings: [...new Set(warnings)] };
+  const nearClients = nearClientsByPolicy(rankings, inputs);
+  return { jobs: jobs.map((job) => explainJob(job, { ...inputs, nearClients })), warnings: [...new Set(warnings)] };
 }
 
 /** Applies each policy to the nodes as the leader does. `rankings` has the ranked clients by policy. */

@@ -19,6 +19,11 @@ const storedOutcome = json.object({
   interim: json.optional(json.text),
   /** True if the leader could not tell whether the jobs had followed. */
   isUnknown: json.optional(json.boolean),
+  /**
+   * The numbers of the following jobs' near and total allocations, at the time of the `lines`. Absent unless each side
+   * had a client. Release 0.16 does not store it, and drops it when it writes the value.
+   */
+  near: json.optional(json.object({ count: json.count, total: json.count })),
 });
 
 /** Describes one move of a target. Without `from`, an entry can stand for all `count` moves, as release 0.15 stores them. */
@@ -89,6 +94,13 @@ export function failoverLines(moved: Failover): [string, ...string[]] {
   const from = moved.from === node ? moved.fromZone : moved.from;
   const times = count > 1 ? ` ${count} times` : "";
   const origin = from === undefined ? "" : `${count > 1 ? ", last" : ""} from ${from}`;
-  const details = outcome?.interim === undefined ? (outcome?.lines ?? []) : [outcome.interim];
+  const details = outcomeText(outcome);
   return [`${selectorName(selector)} has moved${times}${origin}, and is now ${place}.`, ...details];
+}
+
+/** Returns the outcome's lines. The first one sums it up, and is the only one that quotes no job file. */
+export function outcomeText(outcome: Failover["outcome"]): string[] {
+  const { interim, lines = [], near } = outcome ?? {};
+  if (interim !== undefined) return [interim];
+  return lines.map((line, i) => (i === 0 && near ? `${line} Allocations: ${near.count} of ${near.total} near.` : line));
 }

@@ -37,6 +37,7 @@ import {
 import { deploymentWait, jobFileNotes, moveOutlook, rankNotes } from "./group-notes.js";
 import type { ClientRank, RankedGroup, RankedJob } from "./ranked-job.js";
 import { rowOf } from "./row/group-row.js";
+import type { NearnessInputs } from "./row/nearness.js";
 import type { GroupRow, Reason } from "./row/row.js";
 import { controllersFix } from "./warnings/controllers.js";
 import type { KeyWarning } from "./warnings/key-warnings.js";
@@ -129,7 +130,7 @@ export interface AllocationExplanation {
   stayCode: string | null;
 }
 
-export interface ExplanationInputs extends FixContext, FollowingInputs {
+export interface ExplanationInputs extends FixContext, FollowingInputs, Pick<NearnessInputs, "nearClients"> {
   nodes: readonly NodeView[];
   /** The nodes' zones. Without them, no group counts as gathered in one. */
   sites?: Sites;

@@ -5,6 +5,7 @@ import { formatTimeSpan } from "../../../base/text/time-text.js";
 import { firstNamesText } from "../../../beacon/diagnosis/summary/own-failures.js";
 import type { Failover } from "../../placement/targets/stored-failovers.js";
 import { jobText } from "../moves/move-step.js";
+import type { NearCount } from "../sites/true-sides.js";
 import type { JobProgress } from "./follow-progress.js";
 
 /** These limits keep the value small for the sidecar that polls it. */
@@ -58,6 +59,14 @@ export function summaryOf({ movers, unmoved = 0, wasPaused, movedAtMs, count }: 
     ...(unmoved > 0 ? [`${unmoved} more needed no move.`] : []),
     ...(wasPaused ? ["A pause held up the moves."] : []),
   ].join(" ");
+}
+
+/** Returns the outcome's field `near`, unless a group's count is unknown. `jobs` must have all following jobs. */
+export function nearCountOf(jobs: readonly JobProgress[]): { near?: NearCount } {
+  const groups = jobs.flatMap(({ near }) => near);
+  if (!groups.every((one) => one !== undefined)) return {};
+  const sumOf = (field: keyof NearCount) => groups.reduce((sum, one) => sum + one[field], 0);
+  return sumOf("total") === 0 ? {} : { near: { count: sumOf("count"), total: sumOf("total") } };
 }
 
 /** `jobs` must have all that are behind. */

@@ -13,7 +13,7 @@ import { type Failover, failoversKey, readFailovers } from "../../placement/targ
 import { readLedger } from "../ledger.js";
 import { nameOf } from "../planner/jobs/movable-groups.js";
 import type { RankStatus } from "../ranks/rank-status.js";
-import { isBehind, moversAfter, outcomeLines, summaryOf, withNamesBehind } from "./failover-outcome.js";
+import { isBehind, moversAfter, nearCountOf, outcomeLines, summaryOf, withNamesBehind } from "./failover-outcome.js";
 import { type FollowProgressDeps, type JobProgress, readFollowProgress } from "./follow-progress.js";
 
 /** A failover gets its outcome by then, even if jobs are still moving. */
@@ -135,7 +135,7 @@ export class Failovers {
     const atMs = clock.nowMs();
     if ((jobs ?? planner.jobs.names).length === 0) return withOutcome(failover, { atMs, lines: [] });
     if (!isKnown) return withOutcome(failover, { atMs, lines: [UNKNOWN], isUnknown: true });
-    return withOutcome(failover, { atMs, lines: outcomeLines(failover, jobs) });
+    return withOutcome(failover, { atMs, lines: outcomeLines(failover, jobs), ...nearCountOf(jobs) });
   }
 
   /** Corrects the outcome if a job has followed since. The outcome's time changes when the moves end, which sends it again. */
@@ -151,8 +151,11 @@ export class Failovers {
     const hasTally = outcome.lines.length > 0 && outcome.isUnknown !== true;
     if (hasTally && movers.filter(isBehind).length === behind.size) return before;
     const failover = { ...before, movers, unmoved: unmoved + before.movers.length - movers.length };
-    const lines = outcomeLines(failover, jobs);
-    return withOutcome(failover, { atMs: jobs.every(hasStoppedMoving) ? clock.nowMs() : outcome.atMs, lines });
+    // The count also covers the jobs that had followed before.
+    const all = await this.#readProgress(planner.jobs.names, policies, term, signal);
+    if (all === undefined) return before;
+    const atMs = jobs.every(hasStoppedMoving) ? clock.nowMs() : outcome.atMs;
+    return withOutcome(failover, { atMs, lines: outcomeLines(failover, jobs), ...nearCountOf(all) });
   }
 
   /** A new leader does not know the jobs at first. Later, a job that is missing has been stopped or has opted out. */

@@ -16,8 +16,9 @@ import { hasTurn } from "../planner/stay-rules.js";
 import type { Ledger } from "../ledger.js";
 import type { Stay } from "../moves/stay.js";
 import { classOf, isWellPlaced, stayText } from "../moves/stay-reason.js";
-import { isGood, RANK, type RankedClient, SIDES } from "../ranks/rank.js";
+import { isGood, RANK, type RankedClient } from "../ranks/rank.js";
 import type { TargetState } from "../ranks/target-moves.js";
+import { countNear, type NearCount, nearClientsOf } from "../sites/true-sides.js";
 
 export interface FollowProgressDeps {
   planner: Pick<MovePlanner, "jobs" | "stays" | "limit">;
@@ -39,6 +40,8 @@ export interface JobProgress extends JobName {
   hasFailed?: boolean;
   /** A hash of the clients of the job's following groups. A task that restarts does not change it. */
   places: string;
+  /** One entry for each following group. It is undefined if no client is known to be near, or none to be far. */
+  near: (NearCount | undefined)[];
 }
 
 export interface ProgressQuery {
@@ -51,6 +54,8 @@ export interface ProgressQuery {
 interface Facts {
   job: MovableJob;
   groups: ReadonlyMap<string, MovableGroup>;
+  /** The IDs of the clients near the target of the group's policy. */
+  nearClients: (group: MovableGroup) => ReadonlySet<string> | undefined;
   running: readonly GroupAllocation[];
   stays: readonly Stay[];
   clients: readonly RankedClient[];
@@ -82,6 +87,7 @@ export async function readFollowProgress(
   const staysByJob = groupByKey(planner.stays(), jobKey);
   const follows = (group: MovableGroup) =>
     group.followsRanks && policiesOf(group).some((one) => policies.includes(one));
+  const nearClients = (group: MovableGroup) => nearClientsOf(targetOf(policiesOf(group)[0] ?? "")?.sides);
   const all: JobProgress[] = [];
   for (const name of names) {
     try {
@@ -94,9 +100,14 @@ export async function readFollowProgress(
       // A moved allocation keeps its stay until the job's next check, which other jobs' moves can put off for long.
       const isLive = ({ allocationId }: Stay) => live.some(({ id }) => id === allocationId);
       const stays = staysByJob.get(jobKey(name))?.filter(isLive) ?? [];
-      const progress = progressOf({ job, groups, running, stays, clients, ledger }, deps);
+      const progress = progressOf({ job, groups, nearClients, running, stays, clients, ledger }, deps);
       const isPaused = stays.some((stay) => lagsBehind(stay) && stay.reason.code === "paused");
-      all.push({ ...name, ...progress, isPaused, places: hashOf(live) });
+      const near = [...groups].map(([groupName, group]) => {
+        const ids = nearClients(group);
+        const members = live.filter((one) => one.group === groupName);
+        return ids && countNear(members, group.count, ({ clientId }) => ids.has(clientId));
+      });
+      all.push({ ...name, ...progress, isPaused, places: hashOf(live), near });
     } catch (error) {
       if (!isRefusal(error)) throw error;
     }
@@ -121,7 +132,7 @@ function progressOf(facts: Facts, deps: FollowProgressDeps): Pick<JobProgress, "
     return { state: isUndecided ? "unchecked" : waiting ? "moving" : "stuck", reason: stayText(stay.reason, nowMs) };
   }
   for (const [name, group] of groups) {
-    const reason = reasonAway(name, group, facts, deps);
+    const reason = reasonAway(name, group, facts);
     if (reason === undefined) continue;
     // A group that its job file ties down has no stays, wherever it runs.
     const tie = isConsidered(job, group) ? undefined : reasonNotToFollow(job, group);
@@ -131,16 +142,13 @@ function progressOf(facts: Facts, deps: FollowProgressDeps): Pick<JobProgress, "
   return { state: "placed" };
 }
 
-function reasonAway(name: string, group: MovableGroup, facts: Facts, { targetOf }: FollowProgressDeps) {
-  const { running, stays, clients } = facts;
+function reasonAway(name: string, group: MovableGroup, { nearClients, running, stays, clients }: Facts) {
   const [policy = ""] = policiesOf(group);
-  const { sides = new Map() } = targetOf(policy) ?? {};
+  const near = nearClients(group);
   const isSpread = hasSideSpread(group);
   const rankOf = (id: string) => clients.find((one) => one.id === id)?.ranks.get(policy) ?? RANK.noData;
   // If all clients are on one side, only their ranks tell them apart. A spread treats all good ranks alike.
-  const hasBothSides = new Set(sides.values()).size === SIDES.length;
-  const isNear = (id: string) =>
-    hasBothSides ? sides.get(id) === "near" : isSpread ? isGood(rankOf(id)) : rankOf(id) === RANK.best;
+  const isNear = (id: string) => near?.has(id) ?? (isSpread ? isGood(rankOf(id)) : rankOf(id) === RANK.best);
   const members = running
     .filter((one) => one.group === name)
     .map(({ id, clientId }) => ({

@@ -1,11 +1,18 @@
 /**
- * Says on which side of a policy's target each client is. The sides in Nomad cannot tell that: they lag behind a failover,
- * and a client without a good rank has none. It does no I/O.
+ * Defines "near": says on which side of a policy's target each client is, and counts a group's near allocations. The
+ * sides in Nomad cannot tell that, because they lag behind a failover, and a client without a good rank has none. It
+ * does no I/O.
  */
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { certainZonesOf, type Target } from "../../placement/targets/target.js";
 
 type Side = "near" | "far";
+
+/** The two numbers of "2 of 3 near". */
+export interface NearCount {
+  count: number;
+  total: number;
+}
 
 interface Cluster {
   clients: readonly { id: string; node: string | undefined }[];
@@ -39,4 +46,20 @@ export function trueSidesOf(
       return side === undefined ? [] : [[id, side] as const];
     }),
   );
+}
+
+/** Returns the IDs of the near clients. Returns undefined unless each side has a client, as in a single zone. */
+export function nearClientsOf(sides: ReadonlyMap<string, Side> = new Map()): ReadonlySet<string> | undefined {
+  const near = new Set(sides.keys().filter((id) => sides.get(id) === "near"));
+  return near.size > 0 && near.size < sides.size ? near : undefined;
+}
+
+/** Takes a group's live allocations and its `count`. A missing allocation is part of the total, but a canary is not. */
+export function countNear<Allocation extends { isCanary?: boolean | undefined }>(
+  live: readonly Allocation[],
+  groupCount: number,
+  isNear: (allocation: Allocation) => boolean,
+): NearCount {
+  const counted = live.filter(({ isCanary }) => !isCanary);
+  return { count: counted.filter(isNear).length, total: Math.max(counted.length, groupCount) };
 }

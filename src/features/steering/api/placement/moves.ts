@@ -4,7 +4,12 @@ import { selectorName } from "../../../../policy/file/service-selector.js";
 import { isArchiveKey, isLedgerKey } from "../../../placement/leader/ledger-key.js";
 import { type PauseEvent, pauseEventsIn } from "../../../placement/leader/pause-history.js";
 import type { StoredDocument } from "../../../placement/stored-records.js";
-import { type Failover, isFailoversKey, parseFailovers } from "../../../placement/targets/stored-failovers.js";
+import {
+  type Failover,
+  isFailoversKey,
+  outcomeText,
+  parseFailovers,
+} from "../../../placement/targets/stored-failovers.js";
 import { isMove, type Ledger, type LedgerAction, parseLedger } from "../../ledger.js";
 import { jobText } from "../../moves/move-step.js";
 import { goalNamed } from "../../planner/goals.js";
@@ -77,7 +82,7 @@ function failoverRow(failover: Failover, index: number, all: readonly Failover[]
   // A managed database keeps its host's name in another zone.
   const placeOf = (host: string | undefined, zone: string | undefined) =>
     zone === undefined ? host : left === to ? zone : `${host}, in ${zone}`;
-  const summary = outcome === undefined ? open : (outcome.interim ?? outcome.lines[0] ?? "No job follows it.");
+  const summary = outcome === undefined ? open : (outcomeText(outcome)[0] ?? "No job follows it.");
   return {
     atMs: movedAtMs,
     label: selectorName(selector),

@@ -15,6 +15,7 @@ import { servicesOf } from "../../../placement/targets/target.js";
 import { type ClusterFacts, clusterFactsOf } from "../../explain/job-reader.js";
 import { type LeaderState, leaderStateOf } from "../../explain/leader-state.js";
 import { withLossyZones } from "../../explain/lossy-zones.js";
+import { nearClientsByPolicy } from "../../explain/row/nearness.js";
 import { urgencyOf } from "../../explain/row/row.js";
 import { NamedPolicies } from "../../ranks/policies/named-policies.js";
 import { isPattern } from "../../ranks/policies/ranked-names.js";
@@ -125,6 +126,7 @@ export class PlacementReader {
       warned,
       badClientIds: badClientIds({ nodes, nowMs, ...(cache && { links: cache.links(nodes, nowMs) }) }),
       decisions,
+      nearClients: nearClientsByPolicy(rankings, { ...leader.inputs, nodes, decisions, warned }),
       incomparable: policies,
       sourceArguments: [],
     };

@@ -1,6 +1,7 @@
 /** Makes a group's row from the job that was read and the leader's documents. It does no I/O. */
 import { DRY_RUN } from "../../../../agents/nomad/steering/move-keys.js";
 import { jobKey } from "../../../../agents/nomad/job-name.js";
+import type { NodeView } from "../../../../beacon/trust/node-view.js";
 import { canEvict, isRebalancing } from "../../planner/goals.js";
 import type { GroupRanking } from "../allowed-nodes.js";
 import { failedMoveOf, type FollowingInputs, healthyMoveFrom, permissionIn, refusalText } from "../following.js";
@@ -15,6 +16,8 @@ interface Explained {
   areRanksCurrent: boolean;
 }
 
+type RowInputs = FollowingInputs & NearnessInputs & { nodes: readonly NodeView[] };
+
 const NO_LEADER = { code: "no-leader", text: "There is no placement leader. `hypercore cluster leader` says why." };
 const STILL_ELIGIBLE = {
   code: "still-eligible",
@@ -23,7 +26,7 @@ const STILL_ELIGIBLE = {
     "If the node stays eligible, `hypercore cluster faults` says why.",
 };
 
-export function rowOf(ranking: GroupRanking, explained: Explained, all: FollowingInputs & NearnessInputs): GroupRow {
+export function rowOf(ranking: GroupRanking, explained: Explained, all: RowInputs): GroupRow {
   const { group } = ranking;
   const copies = new Map(explained.copies.map((one) => [one.allocationId, one]));
   // A reason not to move nearer is outdated once the allocation is where the spread wants it.

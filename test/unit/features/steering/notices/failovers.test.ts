@@ -39,6 +39,8 @@ interface World {
   /** The ranks of the six nodes. */
   ranks?: Rank[];
   isNearEligible?: boolean;
+  /** True if no client is far. */
+  isOneZone?: boolean;
   areRanksShown?: boolean;
 }
 
@@ -79,6 +81,7 @@ describe("Failovers in two whole controllers", () => {
           /^db has moved from node-1, and is now on node-5, in zone-1\. 2 of 2 jobs followed within [2-5] min/,
         ),
       ]);
+      expect(texts[0]).toMatch(/\. Allocations: 6 of 6 near\.$/);
       expect(notices).toEqual([]);
       const [failover, ...moves] = actions;
       expect(failover).toMatchObject({ what: "failover", node: "node-5", reason: texts[0] });
@@ -94,7 +97,8 @@ describe("Failovers in two whole controllers", () => {
     expect(texts).toEqual([
       "db has moved from node-1, and is now on node-5, in zone-1. " +
         "0 of 2 jobs followed before the next failover. A pause held up the moves.",
-      "db has moved 2 times, last from node-5, and is now on node-1, in zone-0. No job needed to move.",
+      "db has moved 2 times, last from node-5, and is now on node-1, in zone-0. " +
+        "No job needed to move. Allocations: 6 of 6 near.",
     ]);
     // Only an outcome with lines is sent as a message.
     expect(failovers.map(({ outcome }) => outcome?.lines.length)).toEqual([0, 1]);
@@ -110,7 +114,9 @@ describe("Failovers in two whole controllers", () => {
     const faults = [{ kind: "operator's pause", seed: 1, atMs: 4 * MINUTE_MS, forMs: 33 * MINUTE_MS }] as const;
     const { texts, failovers } = await play(43, { leaderDiesAtMs: 36 * MINUTE_MS }, { faults: [...faults] });
     expect(texts).toEqual([
-      expect.stringMatching(/ 2 of 2 jobs followed within [34]\d min\. A pause held up the moves\.$/),
+      expect.stringMatching(
+        / 2 of 2 jobs followed within [34]\d min\. A pause held up the moves\. Allocations: 6 of 6 near\.$/,
+      ),
     ]);
     expect(failovers[0]?.movers).toEqual([]);
   });
@@ -118,8 +124,9 @@ describe("Failovers in two whole controllers", () => {
   test("names the jobs that find no room, which also cause a notice after half an hour", async () => {
     const { texts, notices } = await play(33, {}, { loads: [0, 100, 0, 0, 100, 0] });
     expect(texts).toEqual([
-      expect.stringMatching(/0 of 2 jobs followed\. \w+ did not: .*does not fit on node-2 and node-5.* \w+ did not: /),
+      expect.stringMatching(/ near\. \w+ did not: .*does not fit on node-2 and node-5.* \w+ did not: /),
     ]);
+    expect(texts[0]).toContain("0 of 2 jobs followed. Allocations: 0 of 6 near.");
     expect(notices).toMatchObject([
       { kind: "job-stranded", count: 2, reason: expect.stringContaining("does not fit") },
     ]);
@@ -149,7 +156,9 @@ describe("Failovers with given places", () => {
     const lastMove = { selector: SELECTOR, atMs: clock.nowMs(), from: { node: "client-6" } };
     const places = hosts.map((node) => ({ node, zone: "west", how: "sidecar" as const, standIns: [] }));
     const targets = [{ selector: SELECTOR, places, warnings: [] }];
-    const sides = new Map([...NEAR, ...FAR].map((node) => [`client-${node}`, node < 4 ? "near" : "far"] as const));
+    const sides = new Map(
+      [...NEAR, ...(world.isOneZone ? [] : FAR)].map((node) => [`client-${node}`, node < 4 ? "near" : "far"] as const),
+    );
     const allocationOn = (jobId: string) => (node: number, i: number) =>
       ({
         id: `${jobId}-${i}`,
@@ -285,11 +294,39 @@ describe("Failovers with given places", () => {
     expect((await pass(2))?.outcome).toEqual({
       atMs: first?.atMs,
       lines: ["1 of 2 jobs followed within 10 min.", expect.stringMatching(/^till did not/)],
+      near: { count: 3, total: 6 },
     });
     Object.assign(world, { jobs: { cart: NEAR, till: NEAR }, stays: [] });
     const last = await pass(2);
     expect(last).toMatchObject({ movers: [], outcome: { lines: ["2 of 2 jobs followed within 12 min."] } });
+    expect(last?.outcome?.near).toEqual({ count: 6, total: 6 });
     expect(last?.outcome?.atMs).toBeGreaterThan(first!.atMs);
+  });
+
+  test.each<[string, World, string]>([
+    ["a spread job", { jobs: { till: [1, 2, 4] }, more: SPREAD }, " Allocations: 2 of 3 near."],
+    ["near clients of any rank", { ranks: [1, 5, 6, 3, 3, 3] }, " Allocations: 3 of 3 near."],
+    ["a task that restarts", { restarting: "till-1", more: SPREAD }, " Allocations: 3 of 3 near."],
+    ["a single zone", { isOneZone: true }, ""],
+  ])("counts the near allocations with %s", async (_, world, count) => {
+    const failover = await (await failOver(world))(2);
+    expect(failoverLines(failover!).slice(1)).toEqual([`No job needed to move.${count}`]);
+  });
+
+  test("does not correct an outcome if only its count has changed", async () => {
+    const world: World = { jobs: { till: FAR } };
+    const pass = await failOver(world);
+    const first = await pass(10);
+    world.jobs = { till: [1, 5, 6] };
+    expect(await pass(5)).toEqual(first);
+  });
+
+  test("words an outcome of release 0.16 without a count, and does not send it again", async () => {
+    const pass = await failOver({ jobs: { till: FAR } });
+    const first = await pass(10);
+    const { atMs, lines } = first!.outcome!;
+    const stored = await pass(5, { ...first, outcome: { atMs, lines } });
+    expect([stored?.outcome?.atMs, failoverLines(stored!)[1]]).toEqual([atMs, "0 of 1 job followed."]);
   });
 
   test("does not send an outcome again that another release has stored in other words", async () => {

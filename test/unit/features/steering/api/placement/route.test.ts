@@ -296,7 +296,8 @@ describe("PlacementReader", () => {
       place: "in west",
       movers: [],
     };
-    const outcome = { atMs: 5, lines: ["1 of 2 jobs followed within 50 s.", "cart did not: secret"] };
+    const near = { count: 2, total: 5 };
+    const outcome = { atMs: 5, lines: ["1 of 2 jobs followed within 50 s.", "cart did not: secret"], near };
     const failovers = [
       { ...failover, movedAtMs: 4, node: "node-4", outcome },
       { ...failover, movedAtMs: 6, node: "node-2" },
@@ -306,7 +307,13 @@ describe("PlacementReader", () => {
       ["shop/api", "node-1", "node-3", "uneven spread", "replacement failed"],
       ["primary.postgres", "node-4", "node-2", "failover", "Not settled yet."],
       ["api", "node-1", "node-3", "too few near the database", "done"],
-      ["primary.postgres", undefined, "node-4", "failover", "1 of 2 jobs followed within 50 s."],
+      [
+        "primary.postgres",
+        undefined,
+        "node-4",
+        "failover",
+        "1 of 2 jobs followed within 50 s. Allocations: 2 of 5 near.",
+      ],
       ["shop/cart.v2", "node-1", "node-4", "Its node had rank 3 by policy near-db", "unknown"],
       ["shop/cart.v2", "node-1", undefined, "network fault", "unknown"],
     ]);
