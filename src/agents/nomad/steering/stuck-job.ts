@@ -158,6 +158,7 @@ function systemState(
   const outdatedGroups = new Set(outdated.map(({ group }) => group));
   const eachGroupHas = (test: (one: JobUpdate["allocations"][number]) => boolean) =>
     [...outdatedGroups].every((group) => current.some((one) => one.group === group && one.isLive && test(one)));
+  // A halted repair whose only allocation a drain has taken looks the same, although an evaluation would continue it.
   if (!eachGroupHas(() => true)) return "stalled";
   // Nomad makes no deployment after one that has failed, so the job's repair or revert halts.
   if (deployment === undefined && !canRevert) {
