@@ -4,6 +4,7 @@
  *
  *   datacenter a: node-2, node-3 and node-4, beside node-1, whose sidecar is of the last release
  *   datacenter dmz: node-5
+ *   datacenter a, but apart: node-6 in a node pool, and node-7 in a node class
  */
 import { eventually } from "../../harness/cluster.js";
 import { MINUTES } from "../../harness/operated-lab.js";
@@ -15,8 +16,9 @@ import { taskBlock } from "../../harness/zoned-lab.js";
 
 const TIMEOUT_MS = 600_000;
 const INNER = [1, 2, 3];
-const [ODD, DMZ] = [2, 4];
+const [ODD, DMZ, IN_POOL, IN_CLASS] = [2, 4, 5, 6];
 const CLIENTS = [...INNER, DMZ];
+const APART = [IN_POOL, IN_CLASS];
 const STATIC_PORT = 8_089;
 const PUBLIC_ADDRESS = "10.77.1.3";
 /** The other files name each fault sooner than this. */
@@ -28,7 +30,9 @@ let lab: PortsLab;
 
 beforeAll(async () => {
   if (whyNot !== null) return;
-  lab = await PortsLab.inZones(["a", "a", "a", "a", "dmz"], { runsProxies: true });
+  lab = await PortsLab.inZones(["a", "a", "a", "a", "dmz", "a", "a"], { runsProxies: true });
+  lab.clients[IN_POOL] = { ...lab.clients[IN_POOL], node_pool: "payments" };
+  lab.clients[IN_CLASS] = { ...lab.clients[IN_CLASS], node_class: "batch" };
   await lab.start();
 }, TIMEOUT_MS);
 afterAll(() => lab?.end(), TIMEOUT_MS);
@@ -45,12 +49,12 @@ function admitOnlyBalancer(index: number, open: readonly number[] = []): Promise
 }
 
 step("a firewall that admits only a load balancer is quiet, also beside a sidecar of the last release", async () => {
-  for (const index of CLIENTS) await admitOnlyBalancer(index);
+  for (const index of [...CLIENTS, ...APART]) await admitOnlyBalancer(index);
   await lab.runPortsJob({ name: "cart-routed", on: CLIENTS, mode: "bridge" });
   await lab.installWithWebhook();
   const released = await builtRelease(lab.folder, LAST_RELEASE);
   await lab.run(`node ${released}/bin/run.js sidecar --state-dir old-state > old.log 2>&1 &`);
-  await eventually(async () => expect(await lab.beacons()).toHaveLength(CLIENTS.length + 1), MINUTES);
+  await eventually(async () => expect(await lab.beacons()).toHaveLength(lab.cluster.nodes.length), MINUTES);
   await lab.expectAccess(Object.fromEntries(CLIENTS.map((index) => [lab.node(index).name, "closed closed"])));
   await lab.expectFor(QUIET_S / 2, expectQuiet);
   expect(await lab.answeringNodes("cart-routed")).toHaveLength(CLIENTS.length);
@@ -69,7 +73,7 @@ independentCase("Connect with only its proxies open is quiet", async () => {
   await lab.expectFor(QUIET_S, expectQuiet);
 });
 
-step("a closed datacenter, a closed static port and a closed host_network are quiet", async () => {
+step("a closed datacenter, pool and class, a closed static port and a closed host_network are quiet", async () => {
   await lab.stopJob("mesh");
   await lab.space(ODD).exec("ip", "address", "add", `${PUBLIC_ADDRESS}/24`, "dev", "eth0");
   await lab.reconfigure(ODD, { host_network: [{ public: [{ cidr: `${PUBLIC_ADDRESS}/32` }] }] });
@@ -86,6 +90,7 @@ step("a closed datacenter, a closed static port and a closed host_network are qu
   ]);
   expect([await lab.answeringNodes("door"), await lab.answeringNodes("public")]).toEqual([[], []]);
   await lab.expectAccess({ "node-2": "open open", "node-5": "closed closed" });
+  await lab.expectAccess({ "node-6": "closed not-offered", "node-7": "closed not-offered" });
   await lab.expectFor(QUIET_S / 2, expectQuiet);
 });
 
