@@ -15,7 +15,7 @@ export default class Ui extends PlainCommand {
   static override description =
     "The command reads the cluster from the Consul agent at CONSUL_HTTP_ADDR, and runs until Ctrl-C. " +
     "A Consul token with the role `reader` is enough. The command changes nothing in the cluster.\n\n" +
-    "The charts of links begin when you start the command. Every user of this computer can open the page.";
+    "The charts of links begin up to five minutes before you start the command. Every user of this computer can open the page.";
   static override examples = this.examplesWith("", "--port 8080");
   static override enableJsonFlag = false;
   static override flags = {

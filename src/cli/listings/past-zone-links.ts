@@ -1,9 +1,10 @@
 /** Renders `cluster links --by zone --at TIME` as text and as JSON (schemas/cluster-links-by-zone.schema.json). */
+import { contains, type Period } from "../../base/period.js";
 import { DAY_MS, formatDatedUtcTime, formatUtcTime } from "../../base/text/time-text.js";
 import { type Incident, KEEP_MS } from "../../beacon/incidents/incident.js";
 import type { ZoneLinks } from "../../beacon/quality/zones/zone-links.js";
 import { stepsOf } from "../../features/zone-history/day.js";
-import { contains, measuredPeriodsOf, type Period, STEP_MS } from "../../features/zone-history/step.js";
+import { measuredPeriodsOf, STEP_MS } from "../../features/zone-history/step.js";
 import { listedFault } from "../faults/fault-list.js";
 import { readIncidents } from "../sources/incident-source.js";
 import type { ClusterSource } from "../sources/source.js";
@@ -74,7 +75,7 @@ function noDataReason({ atMs, warnings }: PastZoneLinks, nowMs: number): string 
   if (nowMs - atMs > KEEP_MS) return "The history is kept for 30 days.";
   if (nowMs - atMs < STORED_WITHIN_MS)
     return "The last seven minutes may not be stored yet. For the present values, leave out --at.";
-  return "Consul was down then, or no sidecar recorded the history.";
+  return "Either Consul was down then, or IBRL was not yet recording this history.";
 }
 
 function incidentTable(incidents: readonly Incident[], atMs: number, options: TableOptions): string {

@@ -192,8 +192,9 @@ function noReplyAdvice(host: ProbedHost, tcp: ScanFigures["tcp"]): string {
 }
 
 function lossCheck(host: ProbedHost, { sent, lost, isLossy, badPaths }: ScanFigures): CheckResult {
+  // The scan retries the flows that lose, so its share of lost probes exceeds that of the link.
+  if (badPaths !== undefined) return failed(`${lost} of ${sent} probes lost, including the retries on bad paths`);
   const message = `${lost} of ${sent} probes lost${lost === 0 ? "" : ` (${percentText(lost / sent)})`}`;
-  if (badPaths !== undefined) return failed(message);
   if (isLossy) return failed(message, linkFaultAdvice("loss", host));
   if (sent < MIN_PROBES) return untested(TOO_FEW_PROBES_TEXT);
   const limit = `This scan can detect a loss of ${percentText(smallestVisibleLoss(sent))} or more`;

@@ -1,9 +1,10 @@
 /** Picks from the stored days what the web UI charts: the steps of one pair of zones. Pure. */
 import { groupBy } from "../../base/group-by.js";
+import type { Period } from "../../base/period.js";
 import { median } from "../../beacon/quality/statistics.js";
 import { compareZonePairs, type ZoneLinks, type ZonePair } from "../../beacon/quality/zones/zone-links.js";
 import { cutTo, type Day, stepsOf } from "./day.js";
-import { measuredPeriodsOf, type Period } from "./step.js";
+import { measuredPeriodsOf } from "./step.js";
 
 /** In JSON, an absent zone stands for the nodes without a zone. */
 interface ZoneChart {

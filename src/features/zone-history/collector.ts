@@ -2,6 +2,7 @@
  * Collects the link reports that the writer reads, each in the steps in which it was measured, and summarizes a step by
  * zone once its reports have arrived. Pure.
  */
+import { timelineOf } from "../../beacon/diagnosis/history/report-timeline.js";
 import type { LinkView } from "../../beacon/quality/links.js";
 import { hasEnoughProbesToJudge } from "../../beacon/quality/peer-measurements.js";
 import { median } from "../../beacon/quality/statistics.js";
@@ -10,7 +11,6 @@ import { countZones, type ZoneSizes } from "../../beacon/quality/zones/zone-medi
 import type { SignedLinkReport } from "../../beacon/records/record.js";
 import { isTrusted, type NodeView, zoneOf } from "../../beacon/trust/node-view.js";
 import type { ObservedNetwork } from "../incidents/observer.js";
-import { timelineOf } from "./report-timeline.js";
 import { mean, PARTS_PER_STEP, STEP_MS, type ZoneStep } from "./step.js";
 
 const PART_MS = STEP_MS / PARTS_PER_STEP;

@@ -3,6 +3,7 @@
  * the layout of the figures. A day of 12 zones takes 305 kB in steps of five minutes, and 26 kB in hours. Pure.
  */
 import { bytes, int, list, message, name, payload, RecordError, type RecordOf, text, time } from "../../base/fields.js";
+import { overlapMs, type Period } from "../../base/period.js";
 import { DAY_MS, HOUR_MS } from "../../base/text/time-text.js";
 import { compareZonePairs, type ZoneLinks, type ZonePair, zonePairOf } from "../../beacon/quality/zones/zone-links.js";
 import { signedDocument, verifyDocument } from "../../beacon/records/consul-documents.js";
@@ -10,7 +11,7 @@ import { type Purpose, signRecord } from "../../beacon/records/envelope.js";
 import { ibrl } from "../../proto/messages.js";
 import type { SigningContext } from "../../sidecar/self/self.js";
 import { INCIDENTS_PREFIX } from "../incidents/store/documents.js";
-import { joinIntoHours, overlapMs, PARTS_PER_STEP, type Period, STEP_MS, type ZoneStep } from "./step.js";
+import { joinIntoHours, PARTS_PER_STEP, STEP_MS, type ZoneStep } from "./step.js";
 
 const MAX_ZONES = 12;
 /** Today and the 30 days before it. */

@@ -1,5 +1,6 @@
 /** Defines one step of the zones' history, and joins steps into hours. Times are Unix milliseconds. Pure. */
 import { groupBy } from "../../base/group-by.js";
+import type { Period } from "../../base/period.js";
 import { HOUR_MS } from "../../base/text/time-text.js";
 import { median } from "../../beacon/quality/statistics.js";
 import type { MedianAndWorst, ZoneLinks } from "../../beacon/quality/zones/zone-links.js";
@@ -8,24 +9,10 @@ export const STEP_MS = 300_000;
 /** A step records which of its parts were measured, so that it claims nothing about an outage that began in it. */
 export const PARTS_PER_STEP = 12;
 
-export interface Period {
-  sinceMs: number;
-  /** The first time after the period. */
-  untilMs: number;
-}
-
 export interface ZoneStep extends Period {
   /** One bit for each part of the step, the lowest for the first. */
   measuredParts: number;
   pairs: readonly ZoneLinks[];
-}
-
-export function overlapMs(a: Period, b: Period): number {
-  return Math.max(0, Math.min(a.untilMs, b.untilMs) - Math.max(a.sinceMs, b.sinceMs));
-}
-
-export function contains({ sinceMs, untilMs }: Period, atMs: number): boolean {
-  return sinceMs <= atMs && atMs < untilMs;
 }
 
 /** Returns the runs of measured parts. That is usually one, which is the whole step. */

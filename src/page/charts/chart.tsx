@@ -27,6 +27,8 @@ import {
 
 const pointedMs = signal<number | undefined>(undefined);
 
+/** The mildest comes first. */
+const LEVELS = ["silenced", "degraded", "bad"] as const;
 /** The size of a lane's view box. */
 const [WIDTH, HEIGHT] = [1_000, 100];
 /** A label this near to the right end would run into "now". */
@@ -103,7 +105,10 @@ export function Chart({ name, range, steps: all, highName, faults = [] }: ChartP
 export function FaultChart({ name, range, faults }: Pick<Required<ChartProps>, "name" | "range" | "faults">) {
   const { atMs: nowMs = 0 } = cluster.value ?? {};
   const textAt = (atMs: number): string => {
-    const texts = faults.filter((one) => contains(one, atMs)).map((one) => one.text ?? faultPeriodText(one, nowMs));
+    const texts = faults
+      .filter((one) => contains(one, atMs))
+      .sort((a, b) => LEVELS.indexOf(b.level) - LEVELS.indexOf(a.level))
+      .map((one) => one.text ?? faultPeriodText(one, nowMs));
     const more = texts.length > 1 ? ` (${texts.length - 1} more)` : "";
     return `${formatDatedUtcTime(atMs, nowMs)}: ${texts[0] ?? "no fault is recorded"}${more}`;
   };
@@ -166,7 +171,7 @@ function Frame({ name, range, faults: all, steps, summary, textAt, labels, child
       >
         {children}
         <svg class="fault-band" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} preserveAspectRatio="none">
-          {(["silenced", "degraded", "bad"] as const).map((level) => (
+          {LEVELS.map((level) => (
             <path key={level} class={level} d={barsPath(range, faults, (one) => Number(one.level === level))} />
           ))}
         </svg>

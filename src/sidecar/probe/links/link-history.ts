@@ -6,10 +6,12 @@
  * A link's exact and inexact times are two series, because one is no baseline for the other. A step is in only one.
  */
 import type { StoredBaseline } from "../../../beacon/diagnosis/detect/link-judge.js";
+import { timelineOf } from "../../../beacon/diagnosis/history/report-timeline.js";
 import { measuredLinks, type LinkView } from "../../../beacon/quality/links.js";
 import type { SignedLinkReport } from "../../../beacon/records/record.js";
 import type { NodeView } from "../../../beacon/trust/node-view.js";
 import { omitUndefined } from "../../../base/omit-undefined.js";
+import { overlapMs } from "../../../base/period.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { every } from "../../../runtime/loops.js";
 import { type MeasuredStep, RecentSteps } from "./recent-steps.js";
@@ -76,8 +78,8 @@ export class LinkHistory {
   }
 
   /**
-   * Stores other nodes' reports. A report can be minutes old, so it goes into the step that has most of its time. It only
-   * fills a gap in a step that is over. The links that `self` probes are left alone, because they are its baselines.
+   * Stores other nodes' reports. A report can be minutes old, so it goes into the step that has most of its time, with
+   * the loss of that time. It only fills a gap in a step that is over. The links that `self` probes are left alone, because they are its baselines.
    */
   addReports(links: readonly LinkView[], self: string, nowMs: number): void {
     const present = stepNumberOf(nowMs);
@@ -91,13 +93,13 @@ export class LinkHistory {
       if (ends[0] === undefined || ends.some(({ node }) => node === self)) continue;
       const { node, report } = ends[0];
       const step = stepNumberOf((report.startMs + report.endMs) / 2);
-      const overlapMs =
-        Math.min(report.endMs, (step + 1) * HISTORY_STEP_MS) - Math.max(report.startMs, step * HISTORY_STEP_MS);
-      if (overlapMs < HISTORY_STEP_MS / 2) continue;
+      const period = { sinceMs: step * HISTORY_STEP_MS, untilMs: (step + 1) * HISTORY_STEP_MS };
+      const { window, lossRatioIn } = timelineOf(report, undefined);
+      if (overlapMs(window, period) < HISTORY_STEP_MS / 2) continue;
       if (step === present) this.#beginStep(step);
       else if (this.#timeStepByRingIndex[step % STEPS_PER_DAY] !== step || this.#statsAt(a.name, b.name, step))
         continue;
-      this.#put(step % STEPS_PER_DAY, node, report.peer, stepStatsOfReport(report));
+      this.#put(step % STEPS_PER_DAY, node, report.peer, stepStatsOfReport(report, lossRatioIn(period)));
     }
     this.#dropOldestLinks();
   }
@@ -267,20 +269,13 @@ export function recordHistory(
   return every(clock, 2_000, recordStep, { onResult: onKept })(signal);
 }
 
-function stepStatsOfReport({ rtt, isExact, sent, received, direction }: SignedLinkReport): LinkStepStats {
-  const even = evenShareOf((sent - received) / sent);
-  return omitUndefined({
-    p50Us: rtt?.p50Us,
-    p95Us: rtt?.p95Us,
-    isExact,
-    toLossRatio: direction === undefined ? even : direction.forwardLost / sent,
-    fromLossRatio: direction === undefined ? even : direction.backwardLost / Math.max(1, sent - direction.forwardLost),
-  });
-}
-
-/** A loss of unknown direction is stored as two equal one-way losses, so that they still make up its round trip. */
-function evenShareOf(roundTripLossRatio: number): number {
-  return 1 - Math.sqrt(1 - roundTripLossRatio);
+/** `lossRatio` is that of the round trip, and is split as the report's losses are. An unknown direction splits it evenly. */
+function stepStatsOfReport(report: SignedLinkReport, lossRatio = 1 - report.received / report.sent): LinkStepStats {
+  const { rtt, isExact, direction: { forwardLost = 0, backwardLost = 0 } = {} } = report;
+  const lost = forwardLost + backwardLost;
+  const toLossRatio = lost === 0 ? 1 - Math.sqrt(1 - lossRatio) : (lossRatio * forwardLost) / lost;
+  const fromLossRatio = toLossRatio === 1 ? Number(lost === 0) : 1 - (1 - lossRatio) / (1 - toLossRatio);
+  return omitUndefined({ p50Us: rtt?.p50Us, p95Us: rtt?.p95Us, isExact, toLossRatio, fromLossRatio });
 }
 
 function stepNumberOf(atMs: number): number {

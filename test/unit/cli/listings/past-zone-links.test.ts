@@ -63,7 +63,7 @@ describe("pastZoneLinksText", () => {
       at("14:11"),
       /^From 2026-11-19 14:10:00 to 14:12:30 UTC:\n[^]*\nNo incident is recorded/,
     ],
-    ["no data in the rest of it", at("14:13"), /^No data for 2026-11-19 14:13:00 UTC\. Consul was down then/],
+    ["no data in the rest of it", at("14:13"), /^No data for 2026-11-19 14:13:00 UTC\. Either Consul was down then/],
     ["a time that is too recent", at("17:58"), /^No data .* may not be stored yet/],
     ["a time that is too old", Date.parse("2026-10-01T00:00Z"), /^No data .* kept for 30 days\.$/],
   ])("describes %s", async (_, atMs, expected) => expect(await (await storedCluster()).text(atMs)).toMatch(expected));

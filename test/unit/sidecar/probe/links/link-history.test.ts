@@ -2,6 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { measuredLinks } from "../../../../../src/beacon/quality/links.js";
+import type { LinkFault } from "../../../../../src/beacon/records/record.js";
 import { readHistory, writeHistory } from "../../../../../src/sidecar/probe/links/history-file.js";
 import {
   recordHistory,
@@ -204,9 +205,12 @@ describe("readHistory", () => {
 
 describe("LinkHistory with the reports of other nodes", () => {
   /** Returns the chart's steps, after the report of node-1 was read at `readS`. It has lost 75 % of its probes. */
-  function stepsOf({ startS = -300, endS = 0, readS = 0, self = "node-9" }, history = new LinkHistory()) {
+  function stepsOf(
+    { startS = -300, endS = 0, readS = 0, self = "node-9", faults = [] as LinkFault[] },
+    history = new LinkHistory(),
+  ) {
     const [startMs, endMs, nowMs] = [startS, endS, readS].map((s) => AT_MS + s * 1_000) as [number, number, number];
-    const report = linkReportAbout(2, { startMs, endMs, sent: 200, received: 50 });
+    const report = linkReportAbout(2, { startMs, endMs, sent: 200, received: 50, faults });
     const views = [linkedView(1, [report], { issuedAtMs: endMs }), linkedView(2, [], { issuedAtMs: endMs })];
     history.addReports(measuredLinks(views, nowMs), self, nowMs);
     return history.measuredSteps("node-1", "node-2", self, nowMs);
@@ -219,6 +223,11 @@ describe("LinkHistory with the reports of other nodes", () => {
     const history = new LinkHistory();
     history.add(AT_MS - 1_000, []);
     expect(stepsOf({ startS: -280, endS: 20, readS: 200 }, history)).toMatchObject([{ untilMs: AT_MS }]);
+  });
+
+  test("leaves the loss of a fault that ended before the step out of it", () => {
+    const faults: LinkFault[] = [{ what: "loss", sinceMs: AT_MS - 400_000, untilMs: AT_MS - 5_000, lossRatio: 0.9 }];
+    expect(stepsOf({ startS: -100, endS: 200, readS: 250, faults })).toMatchObject([{ sinceMs: AT_MS, lossRatio: 0 }]);
   });
 
   test.each([
