@@ -140,7 +140,7 @@ export const LONG_SUITES = [
       "Tests on Nomad 1.11.3 that ranks, eligibility, the install and the uninstall revive no failed or rejected " +
       "update, and plays 600 generated histories of jobs.",
     needs: ["root", "micromamba"],
-    minutes: 19,
+    minutes: 28,
     gate: true,
     tests: long("rank-writes", "job-histories"),
   },
@@ -334,6 +334,7 @@ export const LONG_SUITES = [
       "must stay quiet.",
     needs: ["root", "micromamba"],
     minutes: 38,
+    gate: true,
     tests: long("workload-ports/faults", "workload-ports/moves", "workload-ports/policies"),
   },
   {
@@ -454,9 +455,9 @@ export const LONG_SUITES = [
     name: "web-ui",
     purpose:
       "Watches a restart, a frozen sidecar and a dead node in the web UI, on a desktop and on a phone. It reads a past " +
-      "delay and loss in a chart, also from a later `hypercore ui` and without Consul.",
+      "delay and loss in a chart, also without Consul, and between the zones from a later `hypercore ui`.",
     needs: ["root"],
-    minutes: 22,
+    minutes: 25,
     tests: long("web-ui", "link-charts"),
   },
   {

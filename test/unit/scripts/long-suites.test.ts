@@ -12,9 +12,9 @@ describe("LONG_SUITES", () => {
     expect(listed.filter((path) => !existsSync(join(projectRoot(), path)))).toEqual([]);
   });
 
-  test("has a gate that takes at most three and a half hours", () => {
+  test("has a gate that takes at most four hours", () => {
     const gate = (LONG_SUITES as { gate?: boolean }[]).filter((suite) => suite.gate);
-    expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(210);
+    expect(plannedMinutes(inOrderOfStart(gate))).toBeLessThanOrEqual(240);
   });
 
   test("has at most 45 suites, because a suite that never runs is only text to maintain", () => {

@@ -202,17 +202,19 @@ describe("NoticeKeeper", () => {
     expect(await lead(6, world)).toEqual([]);
   });
 
-  test.each<StayReason>([NO_ROOM, { code: "too-many-misses", moves: 3 }, { code: "no-check" }])(
-    "reports a misplaced allocation with $code after half an hour, and a refusal beside it",
-    async (stay) => {
-      const { lead } = cluster();
-      expect(await lead(29, { stay, isMisplaced: true })).toEqual([]);
-      expect(await lead(2, { stay, isMisplaced: true })).toEqual(["job-stranded api"]);
-      expect(await lead(31, { stay: REFUSED, isMisplaced: true })).toEqual(["move-blocked api", "job-stranded api"]);
-      // The stays of an uneven spread do not keep the notice alive.
-      expect(await lead(6, { stay: { code: "queued" } })).toEqual(["move-blocked api"]);
-    },
-  );
+  test.each<StayReason>([
+    NO_ROOM,
+    { code: "too-many-misses", moves: 3 },
+    { code: "no-check" },
+    { code: "closed-client", nodes: ["web-3"], isContainers: true },
+  ])("reports a misplaced allocation with $code after half an hour, and a refusal beside it", async (stay) => {
+    const { lead } = cluster();
+    expect(await lead(29, { stay, isMisplaced: true })).toEqual([]);
+    expect(await lead(2, { stay, isMisplaced: true })).toEqual(["job-stranded api"]);
+    expect(await lead(31, { stay: REFUSED, isMisplaced: true })).toEqual(["move-blocked api", "job-stranded api"]);
+    // The stays of an uneven spread do not keep the notice alive.
+    expect(await lead(6, { stay: { code: "queued" } })).toEqual(["move-blocked api"]);
+  });
 
   test.each<[string, World]>([
     ["a pause", { stay: { code: "paused" } }],
