@@ -109,8 +109,6 @@ export class PlayedJob {
       case "drain":
       case "drain, but keep system jobs":
         this.#drained = this.clients[0];
-        // The drain takes its allocations at once, which the next check sees before the clients are tended.
-        if (event === "drain") this.#isUnplaced ||= this.#lacksWantedRelease(this.#drained);
         return api(drained, { DrainSpec: { Deadline: HOUR_NS, IgnoreSystemJobs: event !== "drain" } });
       case "drain ends":
         return this.#attempt("jobs", { Job: { ...this.#batchJob(), Stop: true } });
@@ -133,15 +131,11 @@ export class PlayedJob {
       await client.tend(one, outcome, this.#aged.has(one.ID));
     };
     await Promise.all(this.allocations.map(tendOne));
-    this.#isUnplaced = this.#lacksWantedRelease();
-  }
-
-  /** A drain can take the only allocation of a halted repair, which then looks like one that has crashed. */
-  #lacksWantedRelease(draining?: ImitatedClient): boolean {
+    // A drain can take the only allocation of a halted repair, which then looks like one that has crashed.
     const placed = isGood(this.#releases[0])
       ? this.allocations
-      : this.allocations.filter((one) => one.TaskGroup === "web" && isRunning(one) && one.NodeID !== draining?.id);
-    return placed.every(({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted);
+      : this.allocations.filter((one) => one.TaskGroup === "web" && isRunning(one));
+    this.#isUnplaced = placed.every(({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted);
   }
 
   /**

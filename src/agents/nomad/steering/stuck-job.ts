@@ -3,6 +3,7 @@
  * A job that still runs an older version is stuck, unless it is in a state that is known to be harmless. The tests of
  * test/harness/job-histories/ try these states on a real server, so run them before you add one.
  */
+import { groupBy } from "../../../base/group-by.js";
 import * as json from "../../../base/json/json-fields.js";
 import { someNames } from "../../../base/text/figure-text.js";
 import { quoteForShell } from "../../../base/text/shell-word.js";
@@ -103,12 +104,17 @@ function judgeSystemUpdate(
   return { revertTo: undefined, ...(state === "halted" && { needsEvaluation: true }) };
 }
 
-/** An allocation that was placed after its version's deployment has no health, so the others speak for it. */
+/**
+ * A version is unhealthy if one of its groups has an unhealthy allocation, and no healthy one. An allocation that was
+ * placed after its version's deployment has no health, so the others speak for it.
+ */
 function withoutUnhealthyVersions(allocations: readonly Allocation[]): Allocation[] {
-  const byVersion = Map.groupBy(allocations, ({ jobVersion }) => jobVersion);
-  return [...byVersion.values()].flatMap((some) =>
-    some.some(({ wasHealthy }) => wasHealthy === false) ? some.filter(({ wasHealthy }) => wasHealthy) : some,
-  );
+  return groupBy(allocations, ({ jobVersion }) => jobVersion).flatMap((ofVersion) => {
+    const healthy = ofVersion.filter(({ wasHealthy }) => wasHealthy);
+    const unhealthyGroups = new Set(ofVersion.flatMap(({ group, wasHealthy }) => (wasHealthy === false ? group : [])));
+    if (unhealthyGroups.size === 0) return ofVersion;
+    return unhealthyGroups.isSubsetOf(new Set(healthy.map(({ group }) => group))) ? healthy : [];
+  });
 }
 
 /**

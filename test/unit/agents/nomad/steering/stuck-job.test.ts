@@ -37,6 +37,16 @@ function revertOf(update: JobUpdate, oldClients: string[] = []) {
 
 describe("judgeUpdate", () => {
   test.each([
+    ["still starts", {}, "waits"],
+    ["is healthy", HEALTHY, "evaluate"],
+    ["has crashed", FAILED, "repair"],
+  ])("names no version of which only another group was healthy, if the repair %s", (_, repair, expected) => {
+    const cache = [3, 5].map((version) => allocation(version, { ...HEALTHY, group: "cache" }));
+    const allocations = [allocation(3, { ...UNHEALTHY, ...LASTING }), allocation(5, repair), ...cache];
+    expect(revertOf({ ...SYSTEM, allocations })).toBe(expected);
+  });
+
+  test.each([
     ["was collected", undefined, [allocation(5, HEALTHY)], 3],
     ["was rejected", "failed", [allocation(5, HEALTHY)], 3],
     ["is paused", "paused", [allocation(5, HEALTHY)], 3],
