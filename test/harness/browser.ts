@@ -22,8 +22,8 @@ export function press(target: Locator, device: Device): Promise<void> {
   return device === "phone" ? target.tap() : target.click();
 }
 
-/** Points at a time in the page's last chart, and returns the chart's readout. */
-export async function readoutAt(page: Page, atMs: number, device: Device = "desktop"): Promise<string> {
+/** Points at a time in the last chart of the page or of its part, and returns the chart's readout. */
+export async function readoutAt(page: Page | Locator, atMs: number, device: Device = "desktop"): Promise<string> {
   const plot = page.locator(".plot:not([aria-valuetext^=Loading])").last();
   const [sinceMs, untilMs] = [await plot.getAttribute("aria-valuemin"), await plot.getAttribute("aria-valuemax")];
   const { width = 0 } = (await plot.boundingBox()) ?? {};

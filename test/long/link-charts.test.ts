@@ -1,6 +1,6 @@
 /**
- * Delays a link between real sidecars, lets it lose packets, repairs it, and reads those times in the web UI's chart. Set
- * HYPERCORE_PICTURES to a directory to save screenshots there.
+ * Delays a link between real sidecars, lets it lose packets, repairs it, and reads those times in the web UI's charts. The
+ * link's ends are the only nodes of their zones. Set HYPERCORE_PICTURES to a directory to save screenshots there.
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -19,8 +19,14 @@ const DELAY_MS = 25;
 /** Drops each probe whose sequence number is a multiple of 4, so that every step has lost the same share. */
 const EVERY_FOURTH_PROBE = `udp dport ${PROBE_PORT} @th,88,8 & 3 == 0`;
 const UI_PORT = 8_080;
+const ZONES = ["east", "west", "north"];
 /** The test's phases begin with these steps of 30 s. */
 const STEPS = { delay: 1, repaired: 4, loss: 5, healed: 11, end: 13 };
+
+interface PastLinks {
+  period: { sinceMs: number; untilMs: number };
+  faults: object[];
+}
 
 let lab: Lab;
 let browser: Browser;
@@ -28,6 +34,7 @@ let [first, second] = [] as unknown as [Host, Host];
 let startMs: number;
 
 const stepMs = (step: number): number => startMs + step * RECENT_STEP_MS;
+const isNear = (value = NaN, truth: number): boolean => Math.abs(value - truth) <= truth / 5;
 const untilStep = (step: number) => sleep(Math.max(0, stepMs(step) - Date.now()));
 
 async function open(port: number, device: Device, fragment = "#link=host-1%2Chost-2"): Promise<Page> {
@@ -40,7 +47,8 @@ async function open(port: number, device: Device, fragment = "#link=host-1%2Chos
 
 beforeAll(async () => {
   if (whyNoLab ?? missing("chromium")) return;
-  [lab, browser] = [await Lab.start(3), await launchBrowser("--disable-gpu")];
+  const before = (host: Host) => void (host.consul["node_meta"] = { zone: ZONES[host.number - 1] });
+  [lab, browser] = [await Lab.start(ZONES.length, { before }), await launchBrowser("--disable-gpu")];
   [first, second] = lab.hosts as [Host, Host];
   startMs = (Math.floor(Date.now() / RECENT_STEP_MS) + 2) * RECENT_STEP_MS;
   await untilStep(STEPS.delay);
@@ -96,6 +104,8 @@ test(
       expect.stringContaining("Consul does not answer"),
     ]);
     await page.close();
+    await first.agent.start();
+    await first.agent.waitReady();
   },
   TIMEOUT_MS,
 );
@@ -107,7 +117,6 @@ test.each(["desktop", "phone"] as const)(
     for (let step = 0; step < STEPS.end; step += 1) {
       const text = await readoutAt(page, stepMs(step + 0.5), device);
       const [, latencyMs, lossPercent] = (/, 30 s: ([\d.]+) ms .* ([\d.]+) % loss/.exec(text) ?? []).map(Number);
-      const isNear = (value = NaN, truth: number): boolean => Math.abs(value - truth) <= truth / 5;
       const [isDelayed, isLossy] = [
         step >= STEPS.delay && step < STEPS.repaired,
         step >= STEPS.loss && step < STEPS.healed,
@@ -124,6 +133,45 @@ test.each(["desktop", "phone"] as const)(
     await readoutAt(page, stepMs(STEPS.loss + 2.5), device);
     expect(await cutOffTexts(page)).toEqual([]);
     await savePicture(page, `charts-link-${device}`);
+    await page.close();
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "the later `hypercore ui` and `cluster links --at` give the delay and the loss between the link's zones",
+  async () => {
+    const [delayedAtMs, lossyAtMs] = [stepMs(STEPS.delay + 1.5), stepMs(STEPS.loss + 3)];
+    const past = await eventually(
+      async () => {
+        const at = new Date(lossyAtMs).toISOString();
+        const answer = await second.json<PastLinks>("cluster", "links", "--by=zone", `--at=${at}`);
+        expect(answer.period).not.toBeNull();
+        return answer;
+      },
+      { timeoutMs: 480_000, everyMs: 10_000 },
+    );
+    expect(past.faults).toContainEqual(expect.objectContaining({ kind: "loss", scope: "link" }));
+    const { sinceMs, untilMs } = past.period;
+    const lossyMs = Math.min(untilMs, stepMs(STEPS.healed)) - Math.max(sinceMs, stepMs(STEPS.loss));
+    const droppedPercent = (25 * lossyMs) / (untilMs - sinceMs);
+
+    const page = await open(UI_PORT, "desktop", "#period=hour");
+    const chart = page.locator(".zone-history");
+    await chart.getByLabel("Zones", { exact: true }).selectOption("east ↔ west");
+    const read = async (atMs: number, pattern: RegExp, truth: number) => {
+      const text = await readoutAt(chart, atMs);
+      expect({ text, truth, isTrue: isNear(Number(pattern.exec(text)?.[1]), truth) }).toEqual({
+        text,
+        truth,
+        isTrue: true,
+      });
+    };
+    await eventually(() => read(delayedAtMs, /worst ([\d.]+) ms/, DELAY_MS), WAIT);
+    await eventually(() => read(lossyAtMs, /worst ([\d.]+) %/, droppedPercent), WAIT);
+    await savePicture(page, "charts-zones");
+    await chart.getByLabel("Zones", { exact: true }).selectOption("east ↔ north");
+    await eventually(async () => expect(await readoutAt(chart, lossyAtMs)).toMatch(/: 0\.\d+ ms .* 0 % loss/), WAIT);
     await page.close();
   },
   TIMEOUT_MS,
