@@ -5,11 +5,13 @@
 import { GRAY_FAULTS, OTHER_FAULTS, type Outcome, runGrayFault } from "../test/harness/gray-faults.js";
 import { median, type Report, runBench } from "./report.js";
 
-async function measure({ hosts, runs }: Record<"hosts" | "runs", number>, signal: AbortSignal): Promise<Report> {
+const DEFAULTS = { hosts: 8, first: 1, runs: 20 };
+
+async function measure({ hosts, first, runs }: typeof DEFAULTS, signal: AbortSignal): Promise<Report> {
   const rows: Report["rows"][number][] = [];
   for (const fault of [...GRAY_FAULTS, ...OTHER_FAULTS]) {
     const outcomes: Omit<Outcome, "network">[] = [];
-    for (let seed = 1; seed <= runs; seed += 1) {
+    for (let seed = first; seed < first + runs; seed += 1) {
       signal.throwIfAborted();
       const { network: _, ...outcome } = await runGrayFault(fault, hosts, seed);
       outcomes.push(outcome);
@@ -27,7 +29,7 @@ async function measure({ hosts, runs }: Record<"hosts" | "runs", number>, signal
   }
   return {
     title: "Gray faults in virtual time",
-    method: `Method: ${runs} seeds with ${hosts} hosts. A run is right if the expected finding is the only one in time.`,
+    method: `Method: ${runs} seeds from ${first}, with ${hosts} hosts. A run is right if the expected finding is the only one in time.`,
     columns: [
       { key: "name", heading: "Fault" },
       { key: "right", heading: "Right" },
@@ -40,4 +42,4 @@ async function measure({ hosts, runs }: Record<"hosts" | "runs", number>, signal
   };
 }
 
-await runBench({ hosts: 8, runs: 20 }, measure);
+await runBench(DEFAULTS, measure);
