@@ -15,6 +15,7 @@ import { createServerPorts, NomadContact } from "./server-contact.js";
 import type { ServerPorts } from "./server-ports.js";
 import { OwnAgent } from "./agent-faults/own-agent.js";
 import { isGossipPortClosed } from "./agent-faults/addresses.js";
+import { GossipPort } from "./agent-faults/gossip-port.js";
 import { AgentWitness } from "./agent-faults/witness.js";
 import { testTcpPort } from "./tcp-test.js";
 import { WriteHealth } from "./write-health.js";
@@ -67,11 +68,13 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
       ownAgent: new OwnAgent({ clock, test: async (endpoint) => (await testTcpPort(endpoint)).result }),
     }),
   });
+  const agent = () => consulHealth.lastAgent;
+  const gossipPort = new GossipPort({ consul, clock, agent, isClosed: isGossipPortClosed });
   const witness = new AgentWitness({
     consul,
     clock,
-    agent: () => consulHealth.lastAgent,
-    isGossipPortClosed,
+    agent,
+    gossipPort,
     onFailedJoin: (join) => problems.set("node-id", join?.reason === "node-id" ? join.twin : undefined),
   });
   const allocations = new OwnAllocations({ nomad, clock });
@@ -91,6 +94,7 @@ export function connectAgents(settings: CoreSettings, runtime: Runtime, connect 
     witness,
     loops: {
       "consul warnings": (until) => witness.run(until),
+      "consul gossip port": gossipPort.run,
       "consul server ports": (until) => serverPorts.consul.run(until),
       "nomad server ports": (until) => serverPorts.nomad.run(until),
     },

@@ -1,4 +1,4 @@
-/** Follows the warnings and the gossip port of the local Consul agent, and keeps the faults that they show. */
+/** Follows the warnings of the local Consul agent, and keeps the faults that they show. */
 import type { AgentSelf, ConsulApi, ConsulDiagnostics, Member } from "../../../agents/consul/api.js";
 import type { AgentCauseName } from "../../../beacon/diagnosis/causes/agent-causes.js";
 import { NAME_RULE, type NodeState } from "../../../beacon/records/record.js";
@@ -7,6 +7,7 @@ import { childController } from "../../../runtime/child-signal.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { sendsFromOtherAddress } from "./addresses.js";
 import { type FailedJoin, parseFailedJoin } from "./failed-join.js";
+import type { GossipPort } from "./gossip-port.js";
 import { lastingFaults, parseWarning, type Warning, type WarningWindow } from "./warnings.js";
 
 export interface AgentWitnessDeps {
@@ -14,8 +15,8 @@ export interface AgentWitnessDeps {
   clock: Clock;
   /** Returns undefined while the agent does not describe itself. Its warnings need the same right. */
   agent: () => AgentSelf | undefined;
-  /** Never rejects. Without it, the port is not watched. */
-  isGossipPortClosed?: (agent: AgentSelf) => Promise<boolean>;
+  /** A closed gossip port explains the agent's warnings, so its fault takes their place. */
+  gossipPort?: Pick<GossipPort, "fault">;
   /** Gets the reason of each failed join, and undefined when the agent has stopped reporting one. */
   onFailedJoin?: (join: FailedJoin | undefined) => void;
 }
@@ -28,18 +29,27 @@ const MAX_READ_MS = 25_000;
 const FAILED_JOIN_TTL_MS = 120_000;
 const AGENT_WAIT_MS = 5_000;
 
+type KnownFault = AgentFault & { cause: AgentCauseName };
+
 export class AgentWitness {
-  faults: readonly (AgentFault & { cause: AgentCauseName })[] = [];
-  /** The one of `faults` that is about the local agent itself. */
-  ownFault: AgentWitness["faults"][number] | undefined;
   /** True if the last two windows could be read. */
   hasJudged = false;
   failedJoin: FailedJoin | undefined;
   #joinFailedAtMs = 0;
   #previous: WarningWindow | undefined;
-  #portClosedSinceMs: number | undefined;
+  #warned: readonly KnownFault[] = [];
 
   constructor(private readonly deps: AgentWitnessDeps) {}
+
+  get faults(): readonly KnownFault[] {
+    const ofPort = this.deps.gossipPort?.fault;
+    return ofPort === undefined ? this.#warned : [ofPort];
+  }
+
+  /** The one of `faults` that is about the local agent itself. */
+  get ownFault(): KnownFault | undefined {
+    return this.faults.find(({ node }) => node === this.deps.agent()?.nodeName);
+  }
 
   /** Only servers sign the faults of other nodes, and none that a node sees itself, so that one fault costs few writes. */
   stateFields(): Pick<NodeState, "agentFaults" | "watchesRaft"> {
@@ -67,9 +77,7 @@ export class AgentWitness {
       const previous = this.#previous;
       this.#previous = window;
       this.hasJudged = previous !== undefined && window !== undefined;
-      const ofPort = await this.#judgePort(window && agent);
-      this.faults = ofPort ?? (agent && previous && window ? await this.#judge(previous, window, agent) : []);
-      this.ownFault = this.faults.find(({ node }) => node === agent?.nodeName);
+      this.#warned = agent && previous && window ? await this.#judge(previous, window, agent) : [];
       // A first failure is usually a restart of the agent, after which its settings may be wrong.
       if (window === undefined) await clock.sleep(agent && !previous ? windowMs : AGENT_WAIT_MS, signal);
     }
@@ -113,16 +121,7 @@ export class AgentWitness {
     this.deps.onFailedJoin?.(join);
   }
 
-  /** A restart closes the port too, so the agent must have responded for a whole window since the port was found closed. */
-  async #judgePort(agent: AgentSelf | undefined): Promise<AgentWitness["faults"] | undefined> {
-    const sinceMs = this.#portClosedSinceMs;
-    const isClosed = agent !== undefined && (await this.deps.isGossipPortClosed?.(agent)) === true;
-    this.#portClosedSinceMs = isClosed ? (sinceMs ?? Math.round(this.deps.clock.nowMs())) : undefined;
-    if (!isClosed || sinceMs === undefined) return undefined;
-    return [{ cause: "gossip-stopped", node: agent.nodeName, address: agent.address, sinceMs }];
-  }
-
-  #judge(previous: WarningWindow, window: WarningWindow, agent: AgentSelf): Promise<AgentWitness["faults"]> {
+  #judge(previous: WarningWindow, window: WarningWindow, agent: AgentSelf): Promise<KnownFault[]> {
     const startMs = Math.round(this.deps.clock.nowMs() - 2 * window.durationMs);
     const isMisaddressed = async ({ name }: Member) =>
       name === agent.nodeName && (await sendsFromOtherAddress(agent, window.members));
@@ -131,7 +130,7 @@ export class AgentWitness {
         cause: (await isMisaddressed(member)) ? "address" : cause,
         node: member.name,
         address: member.address,
-        sinceMs: this.faults.find(({ node }) => node === member.name)?.sinceMs ?? startMs,
+        sinceMs: this.#warned.find(({ node }) => node === member.name)?.sinceMs ?? startMs,
       })),
     );
   }

@@ -25,14 +25,13 @@ interface Case {
   size?: number;
   isFailed?: true;
   bindAddress?: string;
-  /** The gossip port is closed from this second on. */
-  closedS?: number;
+  isPortClosed?: true;
 }
 
 /** The agent logs `lineAt` once a second. */
 async function faultsOf(
   lineAt: (second: number) => string | false,
-  { size = 5, isFailed, closedS = Infinity, ...agent }: Case,
+  { size = 5, isFailed, isPortClosed, ...agent }: Case,
 ) {
   const clock = new VirtualTime(0);
   const members = Array.from({ length: size }, (_, n): Member => ({
@@ -50,8 +49,10 @@ async function faultsOf(
       }
     },
   };
-  const isGossipPortClosed = async () => clock.monoMs() >= 1_000 * closedS;
-  const witness = new AgentWitness({ consul, clock, isGossipPortClosed, agent: () => ({ ...AGENT, ...agent }) });
+  const gossipPort = {
+    fault: isPortClosed && ({ cause: "gossip-stopped", node: "n0", address: "", sinceMs: 0 } as const),
+  };
+  const witness = new AgentWitness({ consul, clock, gossipPort, agent: () => ({ ...AGENT, ...agent }) });
   const running = new AbortController();
   const run = witness.run(running.signal);
   await clock.pass(75_000);
@@ -77,8 +78,7 @@ describe("AgentWitness", () => {
     ["one peer's probes need TCP", (s) => s % 4 === 0 && udp(3), {}, ["udp-gossip n3"]],
     ["a busy agent needs TCP now and then", (s) => s % 5 === 0 && udp(1 + (s % 4)), {}, []],
     ["a failed member cannot join", (s) => s % 30 === 2 && KEY, { isFailed: true }, ["gossip-key n2"]],
-    ["the gossip port stays closed", () => false, { closedS: 0 }, ["gossip-stopped n0"]],
-    ["the gossip port has just closed", () => false, { closedS: 60 }, []],
+    ["the gossip port is closed", (s) => udp(1 + (s % 4)), { isPortClosed: true }, ["gossip-stopped n0"]],
     ["a live member has another key", () => KEY, {}, []],
     ["a live server gets no heartbeat", (s) => s % 10 === 0 && RAFT, {}, ["raft n2"]],
     ["a member has a foreign certificate", () => tls("failed to verify client certificate"), {}, ["certificate n2"]],
