@@ -24,6 +24,8 @@ interface Snapshot {
   groups: Map<ModelGroup, { count: number; nodes: number[] }>;
   /** The nodes without a running sidecar, whose zone the leader may not know. */
   unmeasured: number[];
+  /** The nodes whose links all take as long as those to a distant zone. */
+  slow: number[];
 }
 
 export class Outcomes {
@@ -103,8 +105,11 @@ export class Outcomes {
     const bound = (pick: typeof Math.min, valueOf: (state: (typeof groups)[number][number]) => number) =>
       sum(groups.map((states) => pick(...states.map(valueOf))));
     const inZone = (nodes: number[]) => nodes.filter((node) => zone.includes(node));
+    const slow = new Set(this.#recent.flatMap((one) => one.slow));
+    const isSurelyNear = (node: number) =>
+      !unmeasured.has(node) && (node === host || !(slow.has(node) || slow.has(host)));
     const least = {
-      count: bound(Math.min, ({ nodes }) => inZone(nodes).filter((node) => !unmeasured.has(node)).length),
+      count: bound(Math.min, ({ nodes }) => inZone(nodes).filter(isSurelyNear).length),
       total: bound(Math.min, ({ count }) => count),
     };
     const most = {
@@ -118,12 +123,13 @@ export class Outcomes {
   }
 
   #snapshot(): Snapshot {
-    const { nomad, timeline } = this.world;
+    const { nomad, timeline, faults } = this.world;
     const nodesOf = (group: ModelGroup) => nomad.live(group).map(({ placed }) => placed.client);
     return {
       atMs: timeline.nowMs,
       groups: new Map(this.#groups().map((group) => [group, { count: group.count, nodes: nodesOf(group) }])),
       unmeasured: [...nomad.clients.keys()].filter((node) => !this.world.hasSidecar(node)),
+      slow: [...nomad.clients.keys()].filter((node) => faults.has("slow node", node)),
     };
   }
 
