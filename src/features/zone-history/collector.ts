@@ -69,14 +69,15 @@ export class StepCollector {
   #addLink(link: LinkView, trusted: ReadonlyMap<string, NodeView>): void {
     const [a, b] = [trusted.get(link.a.name), trusted.get(link.b.name)];
     if (a === undefined || b === undefined || !hasEnoughProbesToJudge(link)) return;
-    if (link.fromA !== undefined) this.#addReport([a, b], link.fromA.report);
-    if (link.fromB !== undefined) this.#addReport([b, a], link.fromB.report);
+    if (link.fromA !== undefined) this.#addReport([a, b], link.fromA.report, link.fromB?.report);
+    if (link.fromB !== undefined) this.#addReport([b, a], link.fromB.report, link.fromA?.report);
   }
 
-  #addReport(ends: LinkEnds, report: SignedLinkReport): void {
+  #addReport(ends: LinkEnds, report: SignedLinkReport, peerReport: SignedLinkReport | undefined): void {
     if (report.sent === 0 || this.#added.has(report)) return;
     this.#added.add(report);
-    const { window, lossRatioIn, latencies } = timelineOf(report, ends[0].state?.record, this.probeIntervalMs);
+    const context = { state: ends[0].state?.record, peerReport, probeIntervalMs: this.probeIntervalMs };
+    const { window, lossRatioIn, latencies } = timelineOf(report, context);
     // The newest report of a part counts, because a node signs a fault's start and end some time after them.
     const firstPart = Math.max(Math.round(window.sinceMs / PART_MS), this.#firstOpenStep * PARTS_PER_STEP);
     for (let part = firstPart; part < Math.round(window.untilMs / PART_MS); part += 1) {

@@ -1,5 +1,6 @@
 /** Reads the history of links, and charts one link with its faults. */
 import { useEffect, useMemo } from "preact/hooks";
+import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../beacon/diagnosis/summary/faults.js";
 import type { MeasuredStep } from "../../sidecar/probe/links/recent-steps.js";
 import { Outdated } from "../outdated.js";
@@ -20,6 +21,8 @@ import type { FaultPeriod, TimeRange } from "./steps.js";
 /** The newest step still changes. The histories of many links are large, so they are read less often. */
 const POLL_INTERVAL_MS = { few: 10_000, many: 60_000 };
 const FEW_LINKS = 5;
+/** The regular probes, which the charts draw, are small UDP packets of one flow. */
+const SCANNED_KINDS: readonly FindingKind[] = ["some-paths", "large-packets", "new-flows", "tcp", "consul-port"];
 
 export interface HostPair {
   from: string;
@@ -45,11 +48,16 @@ export function useLinkHistories(pairs: readonly HostPair[]) {
 function faultPeriodsOf({ from, to }: HostPair): FaultPeriod[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   const issue = issueBetween(from, to);
-  const sinceMs = (issue ?? silencedIssueBetween(from, to))?.sinceMs;
+  const { sinceMs, kind } = issue ?? silencedIssueBetween(from, to) ?? {};
+  const isScanned = (one: FindingKind | undefined): boolean => SCANNED_KINDS.some((other) => other === one);
   const ended = (verdict?.ended ?? [])
     .filter((past) => !isInterruption(past))
-    .flatMap((past) => timesOnLink(past, from, to).map((times) => ({ ...times, level: past.finding.level })));
-  return sinceMs === undefined ? ended : [{ level: issue?.level ?? "silenced", sinceMs, untilMs: atMs }, ...ended];
+    .flatMap((past) => {
+      const { level, kind: pastKind } = past.finding;
+      return timesOnLink(past, from, to).map((times) => ({ ...times, level, isScanned: isScanned(pastKind) }));
+    });
+  if (sinceMs === undefined) return ended;
+  return [{ level: issue?.level ?? "silenced", sinceMs, untilMs: atMs, isScanned: isScanned(kind) }, ...ended];
 }
 
 export function LinkChart({

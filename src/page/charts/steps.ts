@@ -28,6 +28,8 @@ export interface FaultPeriod extends TimeRange {
   level: FaultLevel | "silenced";
   /** The sentence for the readout. By default the readout gives the level and the start. */
   text?: string;
+  /** True if only scans show the fault, so that the chart's values can be good during it. */
+  isScanned?: boolean;
 }
 
 export function overlaps(a: TimeRange, b: TimeRange): boolean {
@@ -128,6 +130,8 @@ export function stepText(step: ChartStep, highName: string, nowMs: number): stri
 
 /** The newest step is a few seconds old, which is no reason to speak of a gap. */
 const MIN_COVERED_SHARE = 0.95;
+/** The summary names a high value that exceeds every median by this much. */
+const NOTABLE_PEAK_US = 5_000;
 
 /** Sums up the steps of the range, and says how much of it they cover. */
 export function summaryText(steps: readonly ChartStep[], range: TimeRange): string {
@@ -138,12 +142,15 @@ export function summaryText(steps: readonly ChartStep[], range: TimeRange): stri
   const loss = lossRatio === 0 ? "no loss" : `up to ${percentText(lossRatio)} loss`;
   const share = steps.reduce((sum, step) => sum + placeIn(range, step.untilMs) - placeIn(range, step.sinceMs), 0);
   const covered = formatTimeSpan(Math.round(share * (range.untilMs - range.sinceMs)));
-  const values = `${times.length === 0 ? "No reply was timed" : `Median ${span}`}, ${loss}`;
+  const highestUs = Math.max(...steps.map((step) => step.highLatencyUs ?? 0));
+  const peaks = highestUs > Math.max(...times) + NOTABLE_PEAK_US ? ` with peaks of ${latencyText(highestUs)}` : "";
+  const values = `${times.length === 0 ? "No reply was timed" : `Median ${span}${peaks}`}, ${loss}`;
   return share < MIN_COVERED_SHARE ? `${values} in the ${covered} with data.` : `${values}.`;
 }
 
 /** Returns a text such as `bad 06:20:11 to 06:34:02` or `degraded since 08:40:00`. */
-export function faultPeriodText({ level, sinceMs, untilMs }: FaultPeriod, nowMs: number): string {
+export function faultPeriodText({ level, sinceMs, untilMs, isScanned }: FaultPeriod, nowMs: number): string {
   const [since, until] = [sinceMs, untilMs].map((ms) => formatDatedUtcTime(ms, nowMs));
-  return `${level} ${untilMs >= nowMs ? `since ${since}` : `${since} to ${until}`}`;
+  const period = untilMs >= nowMs ? `since ${since}` : `${since} to ${until}`;
+  return `${level} ${period}${isScanned ? ", which these probes can miss" : ""}`;
 }

@@ -24,17 +24,28 @@ export interface ReportTimeline {
 
 type Fault = Omit<LinkFault, "untilMs"> & Period;
 
-/** `state` is the record that contains the report. Without `probeIntervalMs`, the probes fill the signed window. */
+interface ReportContext {
+  /** The record that contains the report. */
+  state?: Pick<NodeState, "issuedAtMs" | "otherFaults"> | undefined;
+  /** The report of the link's other end. */
+  peerReport?: SignedLinkReport | undefined;
+  probeIntervalMs?: number;
+}
+
 export function timelineOf(
   report: SignedLinkReport,
-  state: Pick<NodeState, "issuedAtMs" | "otherFaults"> | undefined,
-  probeIntervalMs = Infinity,
+  { state, peerReport, probeIntervalMs }: ReportContext,
 ): ReportTimeline {
-  const { startMs, endMs, sent, received, present } = report;
-  // A young link signs the full window too.
-  const window = { sinceMs: Math.max(startMs, endMs - sent * probeIntervalMs), untilMs: endMs };
+  const { startMs, endMs, sent, received, present, watchedSinceMs = startMs } = report;
+  // A young link signs the full window too. Only the count of its probes shows a restart.
+  const firstProbeMs = probeIntervalMs === undefined ? watchedSinceMs : endMs - sent * probeIntervalMs;
+  const window = { sinceMs: Math.max(startMs, firstProbeMs), untilMs: endMs };
   const otherFaults = (state?.otherFaults ?? []).filter(({ peer }) => peer === report.peer).map(({ fault }) => fault);
-  const faults = [...(report.faults ?? []), ...otherFaults]
+  const own = [...(report.faults ?? []), ...otherFaults];
+  // One end can find a bad path long before the other, whose regular probes take a good one.
+  const isPath = ({ what }: LinkFault): boolean => PATH_FAULTS.includes(what);
+  const hasOwnPath = own.some((fault) => isPath(fault) && (fault.untilMs ?? Infinity) > window.sinceMs);
+  const faults = [...own, ...(hasOwnPath ? [] : (peerReport?.faults?.filter(isPath) ?? []))]
     .map((fault) => ({ ...fault, untilMs: fault.untilMs ?? Infinity }))
     .filter((fault) => overlapMs(fault, window) > 0);
   const ofKinds = (codes: readonly FaultCode[]) => faults.filter(({ what }) => codes.includes(what));

@@ -92,9 +92,9 @@ export class LinkHistory {
         .sort((x, y) => y.report.endMs - x.report.endMs);
       if (ends[0] === undefined || ends.some(({ node }) => node === self)) continue;
       const { node, report } = ends[0];
-      const step = stepNumberOf((report.startMs + report.endMs) / 2);
+      const { window, lossRatioIn } = timelineOf(report, { peerReport: ends[1]?.report });
+      const step = stepNumberOf((window.sinceMs + window.untilMs) / 2);
       const period = { sinceMs: step * HISTORY_STEP_MS, untilMs: (step + 1) * HISTORY_STEP_MS };
-      const { window, lossRatioIn } = timelineOf(report, undefined);
       if (overlapMs(window, period) < HISTORY_STEP_MS / 2) continue;
       if (step === present) this.#beginStep(step);
       else if (this.#timeStepByRingIndex[step % STEPS_PER_DAY] !== step || this.#statsAt(a.name, b.name, step))

@@ -1,5 +1,6 @@
 import {
   type ChartStep,
+  faultPeriodText,
   heightOn,
   latencyScaleOf,
   lossScaleOf,
@@ -86,6 +87,20 @@ describe("summaryText", () => {
     expect(summaryText([step(570)], span(0, 600))).toBe("Median 0.49 ms, no loss in the 30 s with data.");
     expect(summaryText([step(0), step(30, { latencyUs: 5_000, lossRatio: 0.2 })], span(0, 60))).toBe(
       "Median 0.49 ms to 5.00 ms, up to 20 % loss.",
+    );
+  });
+
+  test("names a peak that no median shows", () => {
+    const steps = [step(0, { highLatencyUs: 900 }), step(30, { highLatencyUs: 36_000 })];
+    expect(summaryText(steps.slice(0, 1), span(0, 30))).toBe("Median 0.49 ms, no loss.");
+    expect(summaryText(steps, span(0, 60))).toBe("Median 0.49 ms with peaks of 36.00 ms, no loss.");
+  });
+});
+
+describe("faultPeriodText", () => {
+  test("says that the drawn probes can miss a fault that scans have found", () => {
+    expect(faultPeriodText({ level: "bad", ...span(0, 60), isScanned: true }, at(600))).toBe(
+      "bad 14:00:00 to 14:01:00, which these probes can miss",
     );
   });
 });

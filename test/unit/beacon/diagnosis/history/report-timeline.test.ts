@@ -35,8 +35,26 @@ describe("timelineOf", () => {
     ],
   ])("places the loss of a report with %s", (_, faults, lossRatio, percents) => {
     const counts = { startMs: 0, endMs: 300_000, sent: 300, received: 270 };
-    const { lossRatioIn } = timelineOf(linkReportAbout(2, { ...counts, faults, present: { lossRatio } }), undefined);
+    const { lossRatioIn } = timelineOf(linkReportAbout(2, { ...counts, faults, present: { lossRatio } }), {});
     const thirds = [0, 100_000, 200_000].map((sinceMs) => lossRatioIn({ sinceMs, untilMs: sinceMs + 100_000 }));
     expect(thirds).toEqual(percents.map((percent) => expect.closeTo(percent / 100, 5)));
+  });
+
+  test("takes a bad path from the other end, if only that has found it", () => {
+    const counts = { startMs: 0, endMs: 300_000, sent: 300, present: { lossRatio: 0 } };
+    const peerReport = linkReportAbout(1, { ...counts, faults: [{ ...PATH, ...during(150) }] });
+    const lossWith = (faults: LinkFault[]) =>
+      timelineOf(linkReportAbout(2, { ...counts, faults }), { peerReport }).lossRatioIn({
+        sinceMs: 0,
+        untilMs: 300_000,
+      });
+    expect(lossWith([])).toBeCloseTo(0.075, 5);
+    expect(lossWith([{ ...PATH, shareRatio: 0.5, ...during(200) }])).toBeCloseTo(0.1, 5);
+  });
+
+  test("begins a young link's window at its first probe", () => {
+    const report = linkReportAbout(2, { startMs: 0, endMs: 300_000, sent: 40, watchedSinceMs: 220_000 });
+    for (const context of [{}, { probeIntervalMs: 2_000 }])
+      expect(timelineOf(report, context).window).toEqual({ sinceMs: 220_000, untilMs: 300_000 });
   });
 });
