@@ -141,7 +141,7 @@ export class PlayedJob {
   /**
    * Returns the harm that lies between `before` and the present. Nomad's update skips a draining client. Any later
    * evaluation gives that client a good release too, which is no harm. Nor is it one to finish Nomad's own revert of a
-   * system job, which gets no deployment, and can leave the rejected release on some clients, or to replace an
+   * system job, which gets no deployment, and can leave a later release on some clients, or to replace an
    * allocation that Nomad has found unhealthy.
    */
   async harmSince(before: readonly Allocation[]): Promise<string | undefined> {
@@ -149,10 +149,10 @@ export class PlayedJob {
     const job = await this.server.api<Job>(`job/${this.id}`);
     const release = this.#releases[releaseNumberOf(job)] as Release;
     const outdated = before.filter((one) => isRunning(one) && one.JobVersion < job.Version);
+    const isReverted = (version: number) =>
+      this.#releases.indexOf(this.#releaseByVersion.get(version) ?? release) > releaseNumberOf(job);
     const isLeftOver = ({ NodeID, JobVersion, DeploymentStatus }: Allocation) =>
-      NodeID === this.#drained?.id ||
-      DeploymentStatus?.Healthy === false ||
-      (job.Stable && this.#releaseByVersion.get(JobVersion)?.isRejected === true);
+      NodeID === this.#drained?.id || DeploymentStatus?.Healthy === false || (job.Stable && isReverted(JobVersion));
     const mayStop = isGood(release) ? outdated.filter(isLeftOver) : [];
     const stopped = before.filter(
       (one) => isRunning(one) && !mayStop.includes(one) && now.find(({ ID }) => ID === one.ID)?.DesiredStatus !== "run",
