@@ -109,6 +109,8 @@ export class PlayedJob {
       case "drain":
       case "drain, but keep system jobs":
         this.#drained = this.clients[0];
+        // The next check can see the drain's effect before the clients are tended.
+        this.#isUnplaced ||= this.#lacksWantedRelease();
         return api(drained, { DrainSpec: { Deadline: HOUR_NS, IgnoreSystemJobs: event !== "drain" } });
       case "drain ends":
         return this.#attempt("jobs", { Job: { ...this.#batchJob(), Stop: true } });
@@ -131,11 +133,15 @@ export class PlayedJob {
       await client.tend(one, outcome, this.#aged.has(one.ID));
     };
     await Promise.all(this.allocations.map(tendOne));
-    // A drain can take the only allocation of a halted repair, which then looks like one that has crashed.
+    this.#isUnplaced = this.#lacksWantedRelease();
+  }
+
+  /** A drain can take the only allocation of a halted repair, which then looks like one that has crashed. */
+  #lacksWantedRelease(): boolean {
     const placed = isGood(this.#releases[0])
       ? this.allocations
-      : this.allocations.filter((one) => one.TaskGroup === "web" && isRunning(one));
-    this.#isUnplaced = placed.every(({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted);
+      : this.allocations.filter((one) => one.TaskGroup === "web" && isRunning(one) && one.NodeID !== this.#drained?.id);
+    return placed.every(({ JobVersion }) => this.#releaseByVersion.get(JobVersion) !== this.#wanted);
   }
 
   /**
