@@ -1,5 +1,5 @@
 /**
- * `node build/test/harness/make-release-fixture.js COMMIT` runs that release on three nodes for about five minutes, and
+ * `node build/test/harness/make-release-fixture.js COMMIT` runs that release on three nodes for about six minutes, and
  * saves what it has stored in test/vectors/releases/. It needs root. The cluster gets its own network namespace and host
  * name, so that the fixture says nothing about this machine.
  */
@@ -57,6 +57,8 @@ class Capture {
   }
 
   async start(): Promise<void> {
+    // A sidecar looks for a shortage only if an interface other than loopback has its address.
+    execFileSync("ip", ["address", "replace", `${this.#node(1).address}/32`, "dev", "eth0"]);
     const nomad = await this.#startNomad(0);
     await this.#registerDatabase(1);
     for (const [index, sidecar] of this.#sidecars.entries()) {
@@ -86,6 +88,7 @@ class Capture {
     );
     await sleep(10_000); // The traffic meter must first learn of the allocation.
     await sendTraffic();
+    if (this.#isAtLeast(16)) await this.#exhaustDescriptors();
     // Without a fault to wait for, the sidecars still need a minute to rate their peers and to report the traffic.
     await (this.#isAtLeast(4) ? this.#useFaultHandling() : sleep(60_000));
     await this.#waitForKey(/usage\//);
@@ -106,6 +109,22 @@ class Capture {
     await this.#waitForKey(/placement\/dc1\/eligibility/, 180_000);
     if (this.#isAtLeast(14)) await this.#waitForText("failovers", '"outcome"', 180_000);
     if (this.#isAtLeast(10)) await this.#command("cluster", "pause", "--for=1h");
+  }
+
+  /** Leaves node-2's sidecar without free file descriptors until that has an incident, and then silences its kind. */
+  async #exhaustDescriptors(): Promise<void> {
+    const prlimit = (...flags: string[]) => execFileSync("prlimit", [`--pid=${this.#sidecars[1]?.pid}`, ...flags]);
+    const usual = prlimit("--nofile", "--output=SOFT", "--noheadings").toString().trim();
+    prlimit("--nofile=8:");
+    const isStored = async () => {
+      const incidents = await this.#node(0).consul.getJson<{ Value: string }[]>(
+        "/v1/kv/ibrl/v1/incidents/dc1/list/?recurse",
+      );
+      return incidents.some(({ Value }) => atob(Value).includes("file descriptors"));
+    };
+    await eventually(isStored, { ...WITHIN, timeoutMs: 300_000 });
+    prlimit(`--nofile=${usual}:`);
+    await this.#command("silence", "add", "node-2", "--kind=too-busy", "--for=2d", "--reason=low ulimit");
   }
 
   /** Moves the primary from node-2 to node-1, and waits until the placement leader has stored that move. */

@@ -36,6 +36,7 @@ import {
 import { leaderLockKey, parseLeaderLock } from "../../../src/features/placement/leader/leader-lock.js";
 import { ledgerKey } from "../../../src/features/placement/leader/ledger-key.js";
 import { pauseKey, readPauseEnd } from "../../../src/features/placement/leader/pause.js";
+import { pauseEventsIn, pauseHistoryKey } from "../../../src/features/placement/leader/pause-history.js";
 import { DECISION_LIST_FILE, readDecisionList } from "../../../src/features/placement/policies/decision-list.js";
 import {
   failoverLines,
@@ -250,18 +251,22 @@ const RECORD_KEYS: Reader[] = [
   ],
   [
     silencesPrefix(DC),
-    (fixture, key) =>
-      expect(decodeSilence(fixture.value(key).toString())).toMatchObject({
-        kind: "slow",
-        upTo: 200_000,
-        reason: "new cable",
-      }),
+    (fixture, key) => {
+      const text = fixture.value(key).toString();
+      expect(decodeSilence(text)).toMatchObject(
+        text.includes("ulimit")
+          ? { kind: "too-busy", reason: "low ulimit" }
+          : { kind: "slow", upTo: 200_000, reason: "new cable" },
+      );
+    },
   ],
   [
     listPrefix(DC),
     (fixture, key) => {
       const { finding } = present(verifyIncident(key, fixture.value(key))).record.incident;
-      expect(finding).toMatchObject({ kind: "loss", nodes: expect.arrayContaining(["node-3"]) });
+      // Release 0.16 stores a lack of sockets with the kind `too-busy`.
+      const [kind, node] = fixture.value(key).includes("descriptors") ? ["no-sockets", "node-2"] : ["loss", "node-3"];
+      expect(finding).toMatchObject({ kind, nodes: expect.arrayContaining([node]) });
     },
   ],
   [leaseKey(DC), (fixture, key) => expect(NODES).toContain(verifyLease(key, fixture.value(key))?.record.node)],
@@ -338,6 +343,11 @@ const PLACEMENT_KEYS: Reader[] = [
       const leftMs = present(await readPauseEnd(await fixture.consul(), DC)) - fixture.capturedAtMs;
       expect(Math.round(leftMs / 3_600_000)).toBe(1);
     },
+  ],
+  [
+    pauseHistoryKey(DC),
+    (fixture, name) =>
+      expect(pauseEventsIn([{ name, value: fixture.value(name) }])).toMatchObject([{ what: "paused" }]),
   ],
   [
     `${kv.placementPrefix(DC)}reservations`,
@@ -449,16 +459,20 @@ function expectWholeLedger(ledger: Ledger, value: Buffer): void {
   });
 }
 
-/** Releases up to 0.15 have only inexact times. Each step has four bytes, and its first is the median from 10 µs in steps of 6 %. */
+/**
+ * Each step has four bytes, and its first is the median in steps of 6 %. The scale begins at 10 µs, or at 1 µs for the
+ * exact times of releases from 0.16.
+ */
 function expectLinkHistories(fixture: Fixture, name: string): void {
   const saved = readHistory(fixture.stateDir);
   const history = new LinkHistory(saved);
   const { links } = fixture.json(name) as { links: object };
   expect([...history.all().links.keys()]).toEqual(Object.keys(links));
-  expect(Object.keys(links)).toContain("node-1 node-2");
+  expect(Object.keys(links)).toContainEqual(expect.stringMatching(/^node-1 node-2( =)?$/));
   for (const [key, bytes] of saved.links) {
-    const [a = "", b = ""] = key.split(" ");
-    const stored = [...bytes].filter((byte, i) => i % 4 === 0 && byte !== 0).map((byte) => 10 * 1.06 ** (byte - 1));
+    const [a = "", b = "", exact] = key.split(" ");
+    const medians = [...bytes].filter((byte, i) => i % 4 === 0 && byte !== 0);
+    const stored = medians.map((byte) => (exact ? 1 : 10) * 1.06 ** (byte - 1));
     const day = history.daySeries(a, b, fixture.capturedAtMs + HISTORY_STEP_MS);
     expect(stored).not.toEqual([]);
     expect(day.flatMap((step) => step?.p50Us ?? [])).toEqual(stored);
