@@ -15,7 +15,7 @@ const FAULT = "large-packets";
 const FAULTY_NODE = "node-3";
 const VIEWPORT = { width: 1_280, height: 800 };
 /** The picture ends below the link matrix, so that it leaves room for the commands on README's first screen. */
-const CLIP = { x: 0, y: 0, width: VIEWPORT.width, height: 524 };
+const CLIP = { x: 0, y: 0, width: VIEWPORT.width, height: 538 };
 /** The first scan after the fault can be two minutes away, and a busy machine also delays the moves. */
 const STATUS_TIMEOUT_MS = 600_000;
 /** About the width of README's column, so that the text keeps its size there. */
