@@ -121,7 +121,6 @@ export function createProbe(
         // The faults must include this report's samples before the next state is signed.
         if (port.isPublished) links.updateFaults();
         telemetry.onReport(links.summary(), links.linked(), reflector);
-        metrics.setZoneLinks(links.byZone());
         telemetry.onHostDelays(hostDelaysUs);
         telemetry.onScanTotals(scans);
         for (const id of rateLimitingPeerIds) telemetry.onRateLimit(peers.get(id)?.name);
@@ -131,6 +130,7 @@ export function createProbe(
       onCrash: (error, respawnMs) => telemetry.onCrash(error, respawnMs),
     },
   );
+  metrics.setZoneSource(() => links.byZone());
   const tracer: Tracer = new Tracer({
     clock,
     traceroute: host.traceroute,

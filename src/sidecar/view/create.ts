@@ -17,6 +17,9 @@ import { MissingReader } from "./missing-reader.js";
 import { OwnDiagnosis } from "./own-diagnosis.js";
 import { SilenceReader } from "./silence-reader.js";
 
+/** Summarizing the recent steps at every tick would cost an idle sidecar more than a fresher chart is worth. */
+const TICKS_PER_RECENT_UPDATE = 3;
+
 export interface ViewDeps {
   watch: WatchParts;
   probe: Probe;
@@ -135,7 +138,7 @@ export function createView(
         onResult: consulHealth.health("consul records for the diagnosis").onResult,
       }),
       "link history": (until) => recordHistory(historyDeps, until),
-      "recent steps": onTick(clock, settings.measureIntervalMs, recordRecentSteps),
+      "recent steps": onTick(clock, TICKS_PER_RECENT_UPDATE * settings.measureIntervalMs, recordRecentSteps),
     },
   };
 }

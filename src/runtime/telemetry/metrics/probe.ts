@@ -16,7 +16,7 @@ export interface LinkSample {
 }
 
 export function createProbeMetrics(registry: Registry) {
-  const { counter, countBy, gauge, gaugeBy, histogram } = metricFactories(registry);
+  const { counter, countBy, gauge, gaugeBy, histogram, scraped } = metricFactories(registry);
   const linkLatency = gaugeBy(
     "hypercore_ibrl_link_latency_seconds",
     "Median round-trip time from this node to each peer. A peer that replied to no probe has no sample.",
@@ -29,17 +29,24 @@ export function createProbeMetrics(registry: Registry) {
     "peer",
     "direction",
   );
-  const zoneLatency = gaugeBy(
+  let zoneLinks = (): readonly ZoneLinks[] => [];
+  const zoneGauge = (name: string, help: string, valueOf: (pair: ZoneLinks) => number | undefined) =>
+    scraped(name, help, ["zone", "peer_zone"], function () {
+      this.reset();
+      for (const pair of zoneLinks()) {
+        const value = valueOf(pair);
+        if (value !== undefined) this.set({ zone: pair.zone ?? "none", peer_zone: pair.peerZone ?? "none" }, value);
+      }
+    });
+  zoneGauge(
     "hypercore_ibrl_zone_latency_seconds",
     "Median round-trip time from this node to its peers in each zone. The zone of a node without one is none.",
-    "zone",
-    "peer_zone",
+    ({ latencyUs }) => latencyUs && latencyUs.median / 1e6,
   );
-  const zoneLoss = gaugeBy(
+  zoneGauge(
     "hypercore_ibrl_zone_loss_ratio",
     "Median round-trip loss of this node's links to each zone, from 0 to 1.",
-    "zone",
-    "peer_zone",
+    ({ lossRatio }) => lossRatio?.median,
   );
 
   return {
@@ -116,16 +123,8 @@ export function createProbeMetrics(registry: Registry) {
         linkLoss.set({ peer, direction: "from" }, lostFrom);
       }
     },
-    /** Replaces the samples of all zones. */
-    setZoneLinks: (pairs: readonly ZoneLinks[]) => {
-      zoneLatency.reset();
-      zoneLoss.reset();
-      for (const { zone = "none", peerZone = "none", latencyUs, lossRatio } of pairs) {
-        const labels = { zone, peer_zone: peerZone };
-        if (latencyUs !== undefined) zoneLatency.set(labels, latencyUs.median / 1e6);
-        if (lossRatio !== undefined) zoneLoss.set(labels, lossRatio.median);
-      }
-    },
+    /** Sets the function from which each scrape reads this node's links by zone. */
+    setZoneSource: (source: () => readonly ZoneLinks[]) => void (zoneLinks = source),
     probePeers: gauge(
       "hypercore_ibrl_probe_peers",
       "Number of peers that this node probes, not counting nodes that are down.",
