@@ -124,10 +124,10 @@ test(
     await savePicture(desktop, "dead-node");
 
     await sleep(killedAtMs + OUTAGE_MS - Date.now());
-    await expectUnbrokenCharts(phone, "phone-outage");
+    await expectUnbrokenCharts(phone, "phone-outage", killedAtMs);
     await cluster.startNode(cluster.nodes[3] as LocalNode);
     await phone.locator(".days dd", { hasText: "node-4 was down" }).waitFor();
-    await expectUnbrokenCharts(phone, "phone-outage-over");
+    await expectUnbrokenCharts(phone, "phone-outage-over", killedAtMs);
   },
   2 * TIMEOUT_MS,
 );
@@ -137,12 +137,25 @@ function durationMsIn(text: string): number {
   return Number(count) * (unit === "s" ? 1_000 : 60_000);
 }
 
-/** Checks that the charts of the cluster and of the node's three links each have one bad period. */
-async function expectUnbrokenCharts(page: Page, picture: string): Promise<void> {
+/**
+ * Checks that the charts of the cluster and of the node's links each have one bad period since the node's death. The
+ * cluster's can also show the frozen sidecar of the test before, and the zones' chart has no faults.
+ */
+async function expectUnbrokenCharts(page: Page, picture: string, killedAtMs: number): Promise<void> {
   await savePicture(page, picture);
-  await eventually(async () =>
-    expect(
-      await Promise.all((await page.locator(".plot").all()).map((plot) => plot.getAttribute("aria-label"))),
-    ).toEqual(Array(4).fill(expect.stringMatching(/^[^,]+, bad (since \S+|\S+ to \S+)$/))),
-  );
+  const killedAt = new Date(killedAtMs).toISOString().slice(11, 19);
+  const hasEndedBefore = (period: string) => (/ to (\S+)$/.exec(period)?.[1] ?? killedAt) < killedAt;
+  await eventually(async () => {
+    const labels = await Promise.all((await page.locator(".plot").all()).map((one) => one.getAttribute("aria-label")));
+    const periods = labels
+      .filter((label) => label !== "History of All links")
+      .map((label) =>
+        String(label)
+          .split(", ")
+          .slice(1)
+          .filter((period) => !hasEndedBefore(period)),
+      );
+    expect(periods.length).toBeGreaterThanOrEqual(3);
+    for (const ofChart of periods) expect(ofChart).toEqual([expect.stringMatching(/^bad (since \S+|\S+ to \S+)$/)]);
+  });
 }
