@@ -155,7 +155,7 @@ async function expectUnbrokenCharts(page: Page, picture: string, killedAtMs: num
           .slice(1)
           .filter((period) => !hasEndedBefore(period)),
       );
-    expect(periods.length).toBeGreaterThanOrEqual(3);
+    expect(labels).toHaveLength(4);
     for (const ofChart of periods) expect(ofChart).toEqual([expect.stringMatching(/^bad (since \S+|\S+ to \S+)$/)]);
   });
 }

@@ -1,6 +1,6 @@
 /** Reads the history of links, and charts one link with its faults. */
 import { useEffect, useMemo } from "preact/hooks";
-import type { FindingKind } from "../../beacon/diagnosis/kinds.js";
+import { type FindingKind, KINDS } from "../../beacon/diagnosis/kinds.js";
 import { isInterruption } from "../../beacon/diagnosis/summary/faults.js";
 import type { MeasuredStep } from "../../sidecar/probe/links/recent-steps.js";
 import { Outdated } from "../outdated.js";
@@ -21,8 +21,6 @@ import type { FaultPeriod, TimeRange } from "./steps.js";
 /** The newest step still changes. The histories of many links are large, so they are read less often. */
 const POLL_INTERVAL_MS = { few: 10_000, many: 60_000 };
 const FEW_LINKS = 5;
-/** The regular probes, which the charts draw, are small UDP packets of one flow. */
-const SCANNED_KINDS: readonly FindingKind[] = ["some-paths", "large-packets", "new-flows", "tcp", "consul-port"];
 
 export interface HostPair {
   from: string;
@@ -49,7 +47,7 @@ function faultPeriodsOf({ from, to }: HostPair): FaultPeriod[] {
   const { verdict, atMs = 0 } = cluster.value ?? {};
   const issue = issueBetween(from, to);
   const { sinceMs, kind } = issue ?? silencedIssueBetween(from, to) ?? {};
-  const isScanned = (one: FindingKind | undefined): boolean => SCANNED_KINDS.some((other) => other === one);
+  const isScanned = (one: FindingKind | undefined): boolean => one !== undefined && KINDS[one].test === "scan";
   const ended = (verdict?.ended ?? [])
     .filter((past) => !isInterruption(past))
     .flatMap((past) => {

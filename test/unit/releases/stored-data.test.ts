@@ -468,7 +468,8 @@ function expectLinkHistories(fixture: Fixture, name: string): void {
   const history = new LinkHistory(saved);
   const { links } = fixture.json(name) as { links: object };
   expect([...history.all().links.keys()]).toEqual(Object.keys(links));
-  expect(Object.keys(links)).toContainEqual(expect.stringMatching(/^node-1 node-2( =)?$/));
+  const hasExactTimes = Number(fixture.release.split(".")[1]) >= 16;
+  expect(Object.keys(links)).toContain(hasExactTimes ? "node-1 node-2 =" : "node-1 node-2");
   for (const [key, bytes] of saved.links) {
     const [a = "", b = "", exact] = key.split(" ");
     const medians = [...bytes].filter((byte, i) => i % 4 === 0 && byte !== 0);

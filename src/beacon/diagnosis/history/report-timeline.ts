@@ -41,13 +41,14 @@ export function timelineOf(
   const firstProbeMs = probeIntervalMs === undefined ? watchedSinceMs : endMs - sent * probeIntervalMs;
   const window = { sinceMs: Math.max(startMs, firstProbeMs), untilMs: endMs };
   const otherFaults = (state?.otherFaults ?? []).filter(({ peer }) => peer === report.peer).map(({ fault }) => fault);
-  const own = [...(report.faults ?? []), ...otherFaults];
+  const inWindow = (all: readonly LinkFault[]): Fault[] =>
+    all
+      .map((fault) => ({ ...fault, untilMs: fault.untilMs ?? Infinity }))
+      .filter((fault) => overlapMs(fault, window) > 0);
+  const isPath = ({ what }: Fault): boolean => PATH_FAULTS.includes(what);
+  const own = inWindow([...(report.faults ?? []), ...otherFaults]);
   // One end can find a bad path long before the other, whose regular probes take a good one.
-  const isPath = ({ what }: LinkFault): boolean => PATH_FAULTS.includes(what);
-  const hasOwnPath = own.some((fault) => isPath(fault) && (fault.untilMs ?? Infinity) > window.sinceMs);
-  const faults = [...own, ...(hasOwnPath ? [] : (peerReport?.faults?.filter(isPath) ?? []))]
-    .map((fault) => ({ ...fault, untilMs: fault.untilMs ?? Infinity }))
-    .filter((fault) => overlapMs(fault, window) > 0);
+  const faults = own.some(isPath) ? own : [...own, ...inWindow(peerReport?.faults ?? []).filter(isPath)];
   const ofKinds = (codes: readonly FaultCode[]) => faults.filter(({ what }) => codes.includes(what));
 
   const lossy = ofKinds(LOSS_FAULTS);
