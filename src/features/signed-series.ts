@@ -18,6 +18,7 @@ import {
   writeAtomically,
 } from "../sidecar/disk/atomic-file.js";
 import { toBase64, type Field } from "../base/fields.js";
+import { compareNames } from "../base/text/natural-order.js";
 import * as json from "../base/json/json-fields.js";
 
 /** Describes one series of files. `R` is the type of the signed record, and `F` that of a file's content. */
@@ -84,7 +85,7 @@ export const TRAFFIC_REPORTS: RecordSeries<UsageStatement, Uint8Array> = {
   directory: "usage",
   namePattern: /^\d{1,16}-\d{1,6}$/,
   extension: "",
-  sort: (names) => names.sort(new Intl.Collator("en", { numeric: true }).compare),
+  sort: (names) => names.sort(compareNames),
   /** With hourly reports, this many files cover 31 days. */
   maxFiles: 744,
   read: (path) => {

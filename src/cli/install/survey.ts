@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { ConsulAgentConfig } from "../../agents/consul/admin.js";
 import type { CatalogNode } from "../../agents/consul/api.js";
 import { forEachConcurrently } from "../../base/for-each-concurrently.js";
+import { compareNames } from "../../base/text/natural-order.js";
 import type { ClientDetails, HostVolume } from "../../agents/nomad/admin/clients.js";
 import type { NomadAdmin } from "../../agents/nomad/admin/connect.js";
 import type { SubmittedJob, TaskAllocation } from "../../agents/nomad/admin/jobs.js";
@@ -163,7 +164,7 @@ async function readClients(nomad: NomadAdmin): Promise<ClientDetails[]> {
     const client = await nomad.clientDetails(id);
     if (client !== undefined) clients.push(client);
   });
-  return clients.sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
+  return clients.sort((a, b) => compareNames(a.name, b.name));
 }
 
 /** Returns the items of the jobs' variables that exist, by path. */

@@ -13,6 +13,7 @@ import { UsageError } from "../command/failure.js";
 import { type NodeDisplayValues, nodeDisplayValues } from "../terminal/figures.js";
 import { printable } from "../terminal/printable.js";
 import { compareStrings } from "../../base/fields.js";
+import { compareNames } from "../../base/text/natural-order.js";
 
 const MIN_ID_PREFIX_LENGTH = 4;
 const MAX_SUGGESTIONS = 10;
@@ -243,25 +244,8 @@ export type SortKey = (typeof SORT_KEYS)[number];
 
 const HIGHER_IS_BETTER: ReadonlySet<SortKey> = new Set(["reputation", "bandwidth", "uptime"]);
 
-/** Splits a name such as `node-12` into its prefix and trailing number. */
-const TRAILING_NUMBER = /^(.*?)(\d{1,15})$/;
-
-/** Returns a natural-order comparator (node-2 before node-10) that does not depend on the machine's locale. */
-function nameOrder(): (a: string, b: string) => number {
-  // Creating a collator takes longer than sorting a thousand names that differ only in their trailing number.
-  let collator: Intl.Collator | undefined;
-  return (a, b) => {
-    const first = TRAILING_NUMBER.exec(a);
-    const second = TRAILING_NUMBER.exec(b);
-    if (first !== null && second !== null && first[1] === second[1]) return Number(first[2]) - Number(second[2]);
-    collator ??= new Intl.Collator("en", { numeric: true });
-    return collator.compare(a, b);
-  };
-}
-
 /** Returns a sorted copy. The order is total, so it does not depend on the order of the input. */
 export function sortNodes(nodes: readonly NodeView[], by: SortKey): NodeView[] {
-  const compareNames = nameOrder();
   const byName = (a: NodeView, b: NodeView) =>
     compareNames(a.name, b.name) || compareStrings(a.name, b.name) || compareStrings(a.id, b.id);
   const sign = HIGHER_IS_BETTER.has(by) ? -1 : 1;
