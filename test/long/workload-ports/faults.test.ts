@@ -12,6 +12,8 @@ import { scenario } from "../../harness/scenario.js";
 
 const TIMEOUT_MS = 600_000;
 const PROMISED_S = 180;
+/** By then, the callers have confirmed each failure again. */
+const AFTER_UPDATE_S = 120;
 const [LOOPBACK, NO_FORWARDING, NO_NAT, FIREWALLED] = [1, 2, 3, 4];
 const BRIDGED = "cart-routed";
 const TEXTS = {
@@ -81,7 +83,7 @@ step("after the install, the peers reach each client and each container", async 
   expect(await lab.portFaults()).toEqual([]);
 });
 
-step("closed ports on an empty client, and a client that does not forward, are named and cleared", async () => {
+step("closed ports on an empty client, and a client that does not forward, are named", async () => {
   const firewall = async () => {
     await lab.closePorts(FIREWALLED);
     await expectNamed("closed ports", "node-5", "degraded", "firewall");
@@ -89,8 +91,6 @@ step("closed ports on an empty client, and a client that does not forward, are n
     const sinceMs = Date.now();
     await lab.runPortsJob({ name: "late", on: [FIREWALLED], mode: "host" });
     await expectMessage("closed ports with a workload", "node-5", "firewall", sinceMs);
-    await Promise.all([lab.stopJob("late"), lab.openPorts(FIREWALLED)]);
-    await expectCleared("closed ports", "node-5");
   };
   const forwarding = async () => {
     const sinceMs = Date.now();
@@ -102,10 +102,21 @@ step("closed ports on an empty client, and a client that does not forward, are n
     );
     expect(await lab.servingNodes(BRIDGED)).toEqual(["node-3", "node-4"]);
     expect(await lab.answeringNodes(BRIDGED)).toEqual(["node-4"]);
-    await lab.setForwarding(NO_FORWARDING, true);
-    await expectCleared("ip_forward=0", "node-3");
   };
   await Promise.all([firewall(), forwarding()]);
+});
+
+step("both faults outlast an update, which restarts all their callers", async () => {
+  await lab.install("--set log-level=debug");
+  await lab.expectFor(AFTER_UPDATE_S, async () => {
+    for (const node of ["node-3", "node-5"])
+      expect(await ongoingOn(node)).toMatchObject([{ nodes: [node], occurrences: 1 }]);
+  });
+});
+
+step("both faults are cleared after their repair", async () => {
+  await Promise.all([lab.stopJob("late"), lab.openPorts(FIREWALLED), lab.setForwarding(NO_FORWARDING, true)]);
+  await Promise.all([expectCleared("closed ports", "node-5"), expectCleared("ip_forward=0", "node-3")]);
 });
 
 step("a loopback address and a flushed NAT table are named and cleared", async () => {

@@ -124,9 +124,12 @@ function failureOf(client: Client, kind: PortKind, like: Like): Failure | undefi
   if (first === undefined || witnesses.length < Math.max(MIN_WITNESSES, calls.length - failures.length + 1))
     return undefined;
   const isConfirmed = (holds: (call: Call) => boolean) => witnesses.filter(holds).length >= MIN_WITNESSES;
+  // A caller that has restarted, or has just drawn this client, does not know since when its containers have failed.
+  const { containersClosedSinceMs = Infinity, failedBehindFirewall } = client.offer;
+  const rememberedMs = kind === "container" && !failedBehindFirewall ? containersClosedSinceMs : Infinity;
   return {
     port: first.test.port,
-    sinceMs: commonStartMs(witnesses.flatMap(({ test }) => test.failure?.sinceMs ?? [])),
+    sinceMs: Math.min(commonStartMs(witnesses.flatMap(({ test }) => test.failure?.sinceMs ?? [])), rememberedMs),
     wasReached: isConfirmed(({ wasReached }) => wasReached),
     isComplete: isConfirmed(({ isComplete }) => isComplete),
     isWrongAddress: marginOf(witnesses, hasRightAddress) < 0,

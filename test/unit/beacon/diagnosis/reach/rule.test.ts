@@ -32,6 +32,18 @@ function summaryOf(states: readonly ReachState[], nowMs = NOW_MS): string[] {
   );
 }
 
+/** Returns the states after an update: each client remembers its closed containers, but all failures begin anew. */
+function afterUpdate(cluster: CalledCluster): ReachState[] {
+  const before = withoutClosedContainers(calledStates(cluster));
+  return calledStates({ ...cluster, failedAtMs: NOW_MS - 40_000 }).map((state, i) =>
+    state.portOffer ? { ...state, portOffer: { ...before[i]?.portOffer, ...state.portOffer } } : state,
+  );
+}
+
+function withoutResultsOf(port: number, states: readonly ReachState[]): ReachState[] {
+  return states.map((state) => ({ ...state, portTests: (state.portTests ?? []).filter((one) => one.port !== port) }));
+}
+
 function accessOf(states: readonly ReachState[], more: Partial<NodeView> = {}) {
   const views = states.map((record) => ({ name: record.node, trust: "pinned", alive: true, state: { record } }));
   return portAccessOf([{ ...views[0], ...more }, ...views.slice(1)] as NodeView[], NOW_MS);
@@ -117,6 +129,19 @@ describe.each([3, 4, 8])("workloadPortFindings with %i clients", (size) => {
     const states = calledStates({ size, ...given });
     expect(summaryOf(states)).toEqual([]);
     expect(summaryOf(withoutClosedContainers(states))).toEqual([]);
+    expect(summaryOf(afterUpdate({ size, ...given }))).toEqual([]);
+  });
+
+  test.each<[string, Case, (states: ReachState[]) => ReachState[]]>([
+    ["all results", { blocked: never }, (states) => states],
+    ["no result of its like", { offerOf: (node) => (node === 1 ? {} : EMPTY) }, (states) => states],
+    ["no result of its second container", { blocked: never }, (states) => withoutResultsOf(CONTAINER_PORTS[1], states)],
+  ])("keeps a finding and its start after an update, with %s", (_, given, arrived) => {
+    const states = arrived(afterUpdate({ size, blocks: containersOf1, ...given }));
+    for (const nowMs of [NOW_MS, NOW_MS + 120_000])
+      expect(findingsOf(states, nowMs)).toMatchObject([
+        { nodes: ["node-1"], sinceMs: NOW_MS - 240_000, hint: { cause: "forwarding" } },
+      ]);
   });
 
   test("keeps a degraded finding after the client's last container has left", () => {
@@ -141,10 +166,7 @@ describe("workloadPortFindings while results arrive", () => {
   const recent = { size: 5, blocked: never, failedAtMs: NOW_MS - 40_000 };
 
   test("waits for the second container, and is only degraded without its result", () => {
-    const states = calledStates({ ...recent, blocks: containersOf1 }).map((state) => ({
-      ...state,
-      portTests: (state.portTests ?? []).filter(({ port }) => port !== CONTAINER_PORTS[1]),
-    }));
+    const states = withoutResultsOf(CONTAINER_PORTS[1], calledStates({ ...recent, blocks: containersOf1 }));
     expect(summaryOf(states)).toEqual([]);
     expect(summaryOf(states, NOW_MS + 60_000)).toEqual(["degraded forwarding node-1 used"]);
   });
